@@ -39,7 +39,7 @@ mod tests {
     use kula_actor::Reply;
     use kula_lattice::Slice;
     use kula_placement::ReadRepair;
-    use kula_replica::{RangePage, ReplicaOp, Response};
+    use kula_replica::{RangePage, ReplicaOp, ReplicaRead, Response};
     use kula_types::{ClusteringKey, DecoratedKey, Token};
     use std::{collections::VecDeque, ops::Bound};
 
@@ -59,6 +59,10 @@ mod tests {
                 ReplicaOp::ReadRange { after, .. } => {
                     let resume = Some(DecoratedKey::before(Token(after.token.0 + 2)));
                     ReplicaAnswer::Served(Response::Range(RangePage { rows: Vec::new(), resume, rest: None }))
+                }
+                ReplicaOp::Read(read @ ReplicaRead { slices: Some(slices), .. }) => {
+                    let first = ReplicaRead { slice: slices.as_slice()[0].clone(), slices: None, ..read.clone() };
+                    crate::fixture::answered(owner.serve(fence, &ReplicaOp::Read(first)))
                 }
                 other => crate::fixture::answered(owner.serve(fence, other)),
             };

@@ -296,7 +296,17 @@ impl Double {
                 Ok(Response::Range(self.page(*table, after, *through, *partitions_max)))
             }
             (
-                ReplicaOp::Read(ReplicaRead { of_guests, table, key, wanted, digests_page, slice, columns, .. }),
+                ReplicaOp::Read(ReplicaRead {
+                    of_guests,
+                    table,
+                    key,
+                    wanted,
+                    digests_page,
+                    slice,
+                    slices,
+                    columns,
+                    ..
+                }),
                 None,
             ) => {
                 let of_guests = *of_guests && *table != idempotency::TABLE;
@@ -304,6 +314,9 @@ impl Double {
                 let mut partition = Partition::default();
                 for held in places.into_iter().filter_map(|held| held.get(&(*table, key.clone()))) {
                     partition.join(held.clone().clip(slice));
+                }
+                if let Some(slices) = slices {
+                    partition = slices.clip(partition);
                 }
                 columns.iter().for_each(|columns| partition.narrow(columns));
                 let room = self.bodies_max.unwrap_or(BODIES_BYTES_MAX);

@@ -80,6 +80,13 @@ pub(crate) const ANSWER_RANGES_BYTES: usize = 256 << 10;
 /// Rows, deleted ones included, and bytes that a read asks an owner for at once. A replica serves no more.
 pub const ROWS_PAGE_MAX: usize = 10_000;
 pub const ROWS_PAGE_BYTES_MAX: usize = 1 << 20;
+/// Bytes of the bounds of the slices that one request to a replica names.
+pub(crate) const SLICES_BYTES_MAX: usize = 1 << 20;
+/// Time before the oldest difference from which a read of some columns fetches the others. Writes that are under way during
+/// that second read then need no third.
+pub(crate) const REPAIRED_BEFORE: Duration = Duration::from_millis(20);
+/// Wait for the repair of narrowed rows. No other replica can take it in a slow one's place, so the read then begins again.
+pub(crate) const NARROWED_REPAIR_TIMEOUT: Duration = Duration::from_millis(200);
 /// Entries of one page of a scan.
 pub const SCAN_ENTRIES_MAX: usize = 1_000;
 /// Bytes of values in one page of a scan, or one larger entry. Bounds what a client must hold at once.

@@ -1,14 +1,14 @@
 //! The handle through which front ends reach the proposers.
 
 use crate::{
-    Decide, Decided, Phase, Report, Rows, Serial,
+    Asked, Decide, Decided, Phase, Report, Rows, Serial,
     actor::ProposerActor,
     limits,
     machine::rows::{is_skipped, part},
 };
 use kula_actor::{ActorRef, MailboxError, Reply};
 use kula_coordinator::{CoordinatorError, Counted, Gathered, RowSelection, RowsAnswer, Tombstones};
-use kula_lattice::Slice;
+use kula_lattice::{Columns, Slice};
 use kula_replica::Replicas;
 use kula_ring::RingHandle;
 use kula_schema::Table;
@@ -25,9 +25,15 @@ pub struct Paxos {
 impl Paxos {
     /// Hands a request to the proposer of its key. Its reply carries the answer or the refusal.
     pub fn decide(&self, request: Decide) {
-        let index = self.replicas.index_of(self.ring.peek().token(&request.key));
-        if let Err(refused) = self.proposers[index].try_tell(request) {
-            refused.message.reply.send(Err(match refused.error {
+        self.ask(request.into());
+    }
+
+    /// As `decide`, for a request that may need only some cells.
+    #[doc(hidden)]
+    pub fn ask(&self, asked: Asked) {
+        let index = self.replicas.index_of(self.ring.peek().token(&asked.request.key));
+        if let Err(refused) = self.proposers[index].try_tell(asked) {
+            refused.message.request.reply.send(Err(match refused.error {
                 MailboxError::Overloaded(overload) => overload.into(),
                 MailboxError::Closed { .. } => CoordinatorError::Stopping,
             }));
@@ -40,7 +46,7 @@ impl Paxos {
         &self,
         table: &Arc<Table>,
         key: PartitionKey,
-        selection: RowSelection,
+        (selection, columns): (RowSelection, Option<&Columns>),
         serial: Serial,
         deadline: Mono,
     ) -> Result<(Counted<RowsAnswer>, Vec<Phase>), CoordinatorError> {
@@ -56,15 +62,9 @@ impl Paxos {
             let rows =
                 slices.iter().map(|slice| Rows { slice: slice.clone(), rows_max, bytes_max, is_reverse }).collect();
             let (reply, answer) = Reply::pair();
-            self.decide(Decide {
-                table: table.clone(),
-                key: key.clone(),
-                serial,
-                rows,
-                condition: None,
-                deadline,
-                reply,
-            });
+            let request =
+                Decide { table: table.clone(), key: key.clone(), serial, rows, condition: None, deadline, reply };
+            self.ask(Asked { request, columns: columns.cloned(), has_statics: selection.has_statics });
             let Decided { before, report, .. } = answer.await.unwrap_or(Err(Report::default().unknown()))?;
             let mut is_short = false;
             for (slice, covers) in

@@ -17,7 +17,7 @@ mod tests;
 
 pub use actor::{Spawn, spawn};
 pub use handle::Paxos;
-pub use messages::{Condition, Decide, Decided, Phase, Report, Rows, Serial, State, Update};
+pub use messages::{Asked, Condition, Decide, Decided, Phase, Report, Rows, Serial, State, Update};
 
 /// The machines without their actors, for the simulator.
 #[doc(hidden)]

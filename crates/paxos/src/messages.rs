@@ -3,7 +3,7 @@
 use crate::limits;
 use kula_actor::Reply;
 use kula_coordinator::{Change, CoordinatorError, ReadAnswer, ReplicaReport, Timing};
-use kula_lattice::{Partition, Slice};
+use kula_lattice::{Columns, Partition, Slice};
 use kula_schema::Table;
 use kula_types::{Consistency, Mono, PartitionKey, Timestamp};
 use std::{sync::Arc, time::Duration};
@@ -30,6 +30,24 @@ pub struct Decide {
     pub condition: Option<Condition>,
     pub deadline: Mono,
     pub reply: Reply<Result<Decided, CoordinatorError>>,
+}
+
+/// A request with the cells that it needs of large rows.
+#[derive(kula_actor::Message)]
+#[rtype(result = "()")]
+#[doc(hidden)]
+pub struct Asked {
+    pub request: Decide,
+    /// None for whole rows. `State` then has these cells, and tells which rows exist.
+    pub columns: Option<Columns>,
+    /// Whether `State` must also tell whether the static row exists.
+    pub has_statics: bool,
+}
+
+impl From<Decide> for Asked {
+    fn from(request: Decide) -> Asked {
+        Asked { request, columns: None, has_statics: true }
+    }
 }
 
 /// The rows at one end of a slice.

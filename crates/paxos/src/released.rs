@@ -29,7 +29,7 @@ impl Paxos {
         deadline: Mono,
         tombstones: &TombstoneCount,
     ) -> Result<(RowsAnswer, Vec<Phase>), CoordinatorError> {
-        let (answer, phases) = self.read_page(table, key, selection, serial, deadline).await?;
+        let (answer, phases) = self.read_page(table, key, (selection, None), serial, deadline).await?;
         tombstones.add(answer.tombstones);
         Ok((answer.page, phases))
     }

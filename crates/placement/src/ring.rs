@@ -204,6 +204,12 @@ impl Ring {
         self.format >= 5
     }
 
+    /// Whether a read may name several slices of a partition, and single elements of a collection.
+    #[doc(hidden)]
+    pub fn reads_parts(&self) -> bool {
+        self.format >= 7
+    }
+
     /// Checks the facts and builds the lookup tables.
     pub fn new(facts: RingFacts) -> Result<Ring, RingValueError> {
         Ring::with_replacements(facts, Replacements::default())

@@ -33,8 +33,7 @@ impl Spending {
         if busy.is_zero() {
             return Duration::ZERO;
         }
-        let micros = u64::try_from(busy.as_micros()).unwrap_or(u64::MAX);
-        self.cores.charge(now, micros, busy_micros_a_second(cores));
+        self.cores.charge(now, kula_types::span::micros(busy), busy_micros_a_second(cores));
         self.cores.debt(now)
     }
 }

@@ -16,6 +16,8 @@ pub mod machine;
 mod messages;
 mod metrics;
 pub mod range;
+#[doc(hidden)]
+pub mod read_parts;
 mod renewal;
 mod schema_commands;
 #[cfg(test)]

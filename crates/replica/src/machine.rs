@@ -234,7 +234,7 @@ impl Machine {
         &self,
         view: View<'_>,
         // The time of visibility is the coordinator's business: whole partitions go back to it.
-        ReplicaRead { of_guests, table, key, slice, wanted, digests_page, columns, sealed, now: _ }: ReplicaRead,
+        ReplicaRead { of_guests, table, key, slice, slices, wanted, digests_page, columns, sealed, now: _ }: ReplicaRead,
         reply: ResponseReply,
         effects: &mut Effects,
     ) -> Result<(), (ResponseReply, ReplicaError)> {
@@ -257,7 +257,7 @@ impl Machine {
         let reply = read(wanted, digests_page, of_schema.and_then(Table::floor), reply);
         let of_shard = |table, key, slice, columns, reply| {
             let mut read = ShardRead::new(table, key, slice, limit, reply);
-            read.columns = columns;
+            (read.columns, read.slices) = (columns, slices.clone());
             read
         };
         // A node has one table of records, for its own writes and for those of its guests.

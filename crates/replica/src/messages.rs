@@ -4,7 +4,7 @@ use crate::ReplicaError;
 use bytes::Bytes;
 use kula_actor::{MailboxError, Reply};
 use kula_index::{CandidatePage, IndexQuery};
-use kula_lattice::{Basis, Columns, Digest, Partition, Slice, SliceLimit, SlicePage};
+use kula_lattice::{Basis, Columns, Digest, Partition, Slice, SliceLimit, SlicePage, Slices};
 use kula_storage::{RangePage, engine::SearchSpan};
 use kula_types::{DecoratedKey, Dot, Horizon, Mono, NodeId, PartitionKey, SealVersion, TableId, Timestamp, Token};
 
@@ -113,6 +113,8 @@ pub struct ReplicaRead {
     pub table: TableId,
     pub key: PartitionKey,
     pub slice: Slice,
+    /// The parts of `slice` that are wanted; None for all of it. Peers understand that from cluster format 7 on.
+    pub slices: Option<Slices>,
     pub wanted: Wanted,
     /// Whether a `Wanted::Page` is answered by its digest. Peers understand that from cluster format 6 on.
     pub digests_page: bool,
@@ -133,6 +135,7 @@ impl ReplicaRead {
             table,
             key,
             slice,
+            slices: None,
             wanted,
             digests_page: false,
             now,

@@ -5,12 +5,13 @@
 
 use crate::{
     Fence, Origin, RangePage, ReplicaError, ReplicaOp, ReplicaRead, ReplicaRequest, Response, ResponseReply, Wanted,
+    read_parts::{bound, cells_of, cells_sent, slice_of, slices_of, slices_sent},
 };
 use bytes::Bytes;
 use kula_actor::{Lost, Reply};
 use kula_index::{CandidatePage, IndexId, IndexQuery, RowSet, Sought, TermRange, encoded_ranges};
 use kula_lattice::{
-    Basis, Columns, Digest, Partition, Slice, SliceLimit, SlicePage,
+    Basis, Columns, Digest, Partition, SliceLimit, SlicePage,
     codec::{Input, decode_partition, encode_partition},
 };
 use kula_storage::engine::SearchSpan;
@@ -20,7 +21,7 @@ use kula_wire::{
     Blob, Lane, MessageError, Verb, decode_answer, encode, encode_answer,
     verbs::replica::{self as verbs, AnyRead, Refused, Served},
 };
-use std::{ops::Bound, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 /// The encoded acknowledgement of a write, which is the most frequent answer.
 const APPLIED: &[u8] = &[0, 0];
@@ -89,7 +90,18 @@ fn encode_op(fence: Fence, token: Token, op: &ReplicaOp, now: Mono) -> Result<En
         ReplicaOp::KeepGuest { owner, mutation } => {
             encoded(&verbs::KeepGuest { fence: fence.into(), owner: *owner, token, mutation: mutation.clone().into() })
         }
-        ReplicaOp::Read(ReplicaRead { of_guests, table, key, slice, wanted, digests_page, now, columns, sealed }) => {
+        ReplicaOp::Read(ReplicaRead {
+            of_guests,
+            table,
+            key,
+            slice,
+            slices,
+            wanted,
+            digests_page,
+            now,
+            columns,
+            sealed,
+        }) => {
             let read = verbs::Read {
                 fence: fence.into(),
                 table: *table,
@@ -101,6 +113,15 @@ fn encode_op(fence: Fence, token: Token, op: &ReplicaOp, now: Mono) -> Result<En
                 now: *now,
             };
             let read = match columns {
+                _ if slices.is_some() || columns.as_ref().is_some_and(|it| !it.are_whole_columns()) => {
+                    let (slices, cells) = (slices.as_ref().map(slices_sent), columns.as_ref().map(cells_sent));
+                    AnyRead::Parts(verbs::ReadParts {
+                        read,
+                        of_guests: *of_guests,
+                        slices: slices.unwrap_or_default(),
+                        cells,
+                    })
+                }
                 _ if *of_guests => AnyRead::Guests(verbs::ReadGuests { read }),
                 Some(columns) => {
                     let whole_bytes_max = wide(columns.whole_bytes_max());
@@ -197,15 +218,6 @@ fn encoded<V: Verb>(verb: &V) -> Result<Encoded, MessageError> {
     Ok(Encoded { verb: V::CODE, lane: V::LANE, body: encode(verb)? })
 }
 
-fn bound(bound: &Bound<ClusteringKey>) -> Bound<Blob> {
-    bound.as_ref().map(|key| Blob(key.0.clone()))
-}
-
-fn slice_of(from: Bound<Blob>, to: Bound<Blob>) -> Slice {
-    let key_of = |bound: Bound<Blob>| bound.map(|blob| ClusteringKey(blob.0));
-    Slice { from: key_of(from), to: key_of(to) }
-}
-
 /// Decodes a peer's request that arrived at `now`, and returns the token that determines its shard. An expired request
 /// is not decoded, because nobody waits for it. After an error the peer has already been answered.
 pub fn receive(inbound: Inbound, now: Mono) -> Result<(Token, ReplicaRequest), ReplicaError> {
@@ -282,11 +294,14 @@ fn range_read_of(read: verbs::ReadRange, seals: Vec<u64>) -> (Token, verbs::Fenc
 }
 
 fn read_of(read: AnyRead, sealed: u32) -> (Token, verbs::Fence, ReplicaOp) {
-    let (read, of_guests, columns) = match read {
-        AnyRead::Whole(read) => (read, false, None),
-        AnyRead::Guests(verbs::ReadGuests { read }) => (read, true, None),
+    let (read, of_guests, slices, columns) = match read {
+        AnyRead::Whole(read) => (read, false, None, None),
+        AnyRead::Guests(verbs::ReadGuests { read }) => (read, true, None, None),
         AnyRead::Columns(verbs::ReadColumns { read, columns, whole_bytes_max }) => {
-            (read, false, Some(Columns::above(columns, narrow(whole_bytes_max))))
+            (read, false, None, Some(Columns::above(columns, narrow(whole_bytes_max))))
+        }
+        AnyRead::Parts(verbs::ReadParts { read, of_guests, slices, cells }) => {
+            (read, of_guests, slices_of(slices), cells.map(cells_of))
         }
     };
     let verbs::Read { fence, table, token, key, from, to, answer, now } = read;
@@ -301,7 +316,7 @@ fn read_of(read: AnyRead, sealed: u32) -> (Token, verbs::Fence, ReplicaOp) {
         }
     };
     let (key, slice, sealed) = (PartitionKey(key.0), slice_of(from, to), Some(sealed));
-    let read = ReplicaRead { of_guests, table, key, slice, wanted, digests_page, now, columns, sealed };
+    let read = ReplicaRead { of_guests, table, key, slice, slices, wanted, digests_page, now, columns, sealed };
     (token, fence, ReplicaOp::Read(read))
 }
 
@@ -548,9 +563,9 @@ mod tests {
     use super::*;
     use kula_actor::Reply;
     use kula_index::Order;
-    use kula_lattice::{Cell, CellId};
+    use kula_lattice::{Cell, CellId, CellRange, NamedCells, Slice, Slices};
     use kula_types::{Actor, ColumnId, Dot, Key, Mono, NodeId, TableId, Timestamp};
-    use std::{fmt::Debug, sync::mpsc};
+    use std::{fmt::Debug, ops::Bound, sync::mpsc};
 
     fn at(micros: i64) -> Timestamp {
         Timestamp::from_micros(micros).unwrap()
@@ -625,6 +640,10 @@ mod tests {
             to: Bound::Included(ClusteringKey::copy_from(b"b")),
         };
         let read = |slice, wanted| ReplicaOp::Read(ReplicaRead::new(table, key.clone(), slice, wanted, at(4)));
+        let rows = [b"a", b"b"].map(|row| Slice::row(ClusteringKey::copy_from(row)));
+        let ranges =
+            vec![CellRange::cell(CellId::element(ColumnId(9), "path".into())), CellRange::column(ColumnId(10))];
+        let element = Columns::from(NamedCells { since: Some(at(3)), ..NamedCells::new(ranges) });
         let owner = NodeId("00000000-0000-0000-0000-000000000003".parse().unwrap());
         let apply = |origin| ReplicaOp::Apply { mutation: Bytes::from_static(b"mutation"), origin };
         let digest = || ReplicaRead::new(table, key.clone(), Slice::all(), Wanted::Digest, at(4));
@@ -646,6 +665,9 @@ mod tests {
             ReplicaOp::KeepGuest { owner, mutation: Bytes::from_static(b"mutation") },
             ReplicaOp::Read(ReplicaRead { of_guests: true, ..digest() }),
             ReplicaOp::Read(ReplicaRead { columns: Some(Columns::above(vec![ColumnId(9)], 7)), ..digest() }),
+            ReplicaOp::Read(ReplicaRead { columns: Some(element.clone()), ..digest() }),
+            ReplicaOp::Read(ReplicaRead { slices: Slices::new(rows.to_vec()), columns: Some(element), ..digest() }),
+            ReplicaOp::Read(ReplicaRead { slices: Slices::new(rows.to_vec()), of_guests: true, ..digest() }),
             search(Sought::Terms(vec![vec![1]..vec![2], vec![0xff]..vec![0xff, 0]])),
             search(of_view(Order::Ascending)),
             search(of_view(Order::Descending)),
@@ -669,7 +691,10 @@ mod tests {
             let (fence, token) = (Fence { ring_version: 6, since: 1 }, Token(-5));
             let now = Mono::from_millis(100);
             let frame = inbound(encode_op(fence, token, &op, now).unwrap(), Reply::ignored());
-            assert!(sealed > 0 || frame.verb < verbs::ReadUnder::CODE, "earlier releases know the verb");
+            let is_part = |it: &Columns| !it.are_whole_columns();
+            let reads_parts =
+                matches!(&op, ReplicaOp::Read(it) if it.slices.is_some() || it.columns.iter().any(is_part));
+            assert!(sealed > 0 || reads_parts || frame.verb < verbs::ReadUnder::CODE, "earlier releases know the verb");
             let (named, request) = request_of(frame, now).unwrap();
             assert_eq!((named, request.fence, shown(&request.op)), (token, fence, shown(&op)));
             assert!(request.from.is_some() && request.deadline == Mono::from_millis(7));

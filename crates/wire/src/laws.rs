@@ -219,6 +219,28 @@ fn the_bytes_that_ask_for_the_digest_of_a_page() {
 }
 
 #[test]
+fn the_bytes_of_reads_of_parts() {
+    use crate::verbs::{
+        paxos::Step,
+        replica::{AnyRead, NamedCells, ReadParts, ReadUnder},
+    };
+    let (fence, table, key) = (Fence { ring_version: 6, since: 1 }, TableId([9; 16]), Blob(Bytes::from_static(b"k")));
+    let (mut out, now, column) = (String::new(), Timestamp::from_micros(8).unwrap(), kula_types::ColumnId(7));
+    let (from, to) = (Bound::Unbounded, Bound::Unbounded);
+    let ranges = vec![(column, key.clone(), Some(key.clone())), (column, Blob(Bytes::new()), None)];
+    let cells = NamedCells { ranges, whole_bytes_max: 3, other_cells_max: 4, since: Some(now) };
+    let slices = vec![(Bound::Included(key.clone()), Bound::Excluded(key.clone()))];
+    let read = Read { fence, table, token: Token(7), key, from, to, answer: Wanted::Digest, now };
+    let read = AnyRead::Parts(ReadParts { read, of_guests: false, slices, cells: Some(cells.clone()) });
+    golden(&mut out, "read_under", &ReadUnder { sealed: 5, read });
+    golden(&mut out, "peek_cells", &Step::PeekCells(Vec::new(), cells.clone()));
+    golden(&mut out, "prepare_cells", &Step::PrepareCells(Vec::new(), cells));
+    insta::with_settings!({ snapshot_path => "../testdata", prepend_module_to_snapshot => false, omit_expression => true }, {
+        insta::assert_snapshot!("reads_of_parts", out);
+    });
+}
+
+#[test]
 fn the_bytes_of_reads_under_a_seal() {
     use crate::verbs::replica::{AnyRead, ReadColumns, ReadRangeUnder, ReadUnder};
     let (fence, table, key) = (Fence { ring_version: 6, since: 1 }, TableId([9; 16]), Blob(Bytes::from_static(b"k")));

@@ -11,7 +11,10 @@ impl Reading {
         let after = if buggify(Site::HedgeAtOnce) { Duration::from_micros(1) } else { turn.speeds.hedge_after() };
         // A large row is slow on every owner, and a hedge would take the memory that other reads wait for.
         let after = if turn.line.is_first(turn.request) { line::quarter(self.times) } else { after };
-        self.hedge_at = self.other().map(|_| turn.view.now.after(after));
+        self.hedge_at = match self.repairs_narrowed() {
+            true => Some(turn.view.now.after(limits::NARROWED_REPAIR_TIMEOUT.min(line::quarter(self.times)))),
+            false => self.other().map(|_| turn.view.now.after(after)),
+        };
     }
 
     /// Asks another owner as well, because an answer takes longer than usual. This needs budget, unless the read has

@@ -5,6 +5,7 @@
 //! read answers only when R owners hold what it shows, so quorum reads are monotonic (P3). If an owner is slow, another
 //! is asked as well (a hedge), and any R answers are enough.
 
+mod failure;
 mod fallbacks;
 mod hedge;
 mod line;
@@ -16,7 +17,7 @@ mod sealed;
 mod witness;
 
 use crate::{
-    error::{Applied, CoordinatorError},
+    error::CoordinatorError,
     events::{Effect, HintAnswer, ReplicaAnswer, Tag, Times},
     messages::{KeyRead, ReadAnswer, ReadForm},
     nearest::Distance,
@@ -117,9 +118,7 @@ pub(crate) fn begin(turn: &mut Turn<'_, '_>, read: KeyRead, times: Times) -> Opt
             Reading::ask(turn, plan, times, purpose)
         }
         ReadForm::Rows(selection, reply) => {
-            // The rows of counters and other entries are folded after a read, so they stay whole.
-            let columns = read.columns.filter(|_| turn.view.ring.narrows_reads() && !plan.table.has_entries());
-            let narrowing = columns.map(|columns| Narrowing { columns, has_statics: selection.has_statics });
+            let narrowing = read.columns.and_then(|it| Narrowing::of(turn, &plan, it, selection.has_statics));
             let options = RowsOptions {
                 visible_at: turn.view.wall,
                 read_repair: plan.read_repair,
@@ -404,11 +403,11 @@ impl Reading {
             self.plan.owners.iter_mut().for_each(Owner::forget);
             return self.finish(turn);
         }
-        if self.purpose.narrowing().is_some() && held.iter().any(|(_, partition)| partition.is_narrowed()) {
-            return self.read_whole(turn);
-        }
         held.iter().for_each(|(_, partition)| self.joined.join(partition.clone()));
         self.joined = std::mem::take(&mut self.joined).normal(None);
+        if let Some(oldest) = self.unrepairable(&mut held) {
+            return self.read_since(turn, oldest);
+        }
         if matches!(self.purpose, Purpose::Answer { .. } | Purpose::Rows { .. }) {
             let owners = held.iter().filter(|(owner, _)| self.plan.owners[*owner].stands_for.is_none());
             let age = owners.filter_map(|(_, theirs)| repair::behind_by(&self.joined, theirs, turn.view.wall)).max();
@@ -475,7 +474,7 @@ impl Reading {
     }
 
     fn repair(&mut self, turn: &mut Turn<'_, '_>, owner: usize, delta: Partition) {
-        let mutation = repair::mutation(turn.minter, &self.plan, delta);
+        let mutation = repair::mutation(turn.minter, &self.plan, delta.untraced());
         turn.send(
             &mut self.plan,
             owner,
@@ -495,7 +494,7 @@ impl Reading {
         };
         let (key, now) = (self.plan.key.clone(), self.visible_at);
         let mut read = ReplicaRead::new(table, key, slice, wanted, now);
-        read.digests_page = digests_page;
+        (read.digests_page, read.slices) = (digests_page, self.purpose.slices().cloned());
         read.sealed = Some(self.claimed_epoch(turn));
         read.of_guests = self.plan.owners[owner].stands_for.is_some();
         read.columns = self.purpose.narrowing().filter(|_| !self.plan.has_fallbacks()).map(|it| it.columns.clone());
@@ -505,7 +504,8 @@ impl Reading {
     /// The next node in order that can be asked, and whose answer would help.
     fn spare(&self) -> Option<usize> {
         // A fallback takes no repair.
-        let may_serve = |owner: &Owner| self.stage != Stage::Repairing || owner.stands_for.is_none();
+        let may_serve =
+            |owner: &Owner| self.stage != Stage::Repairing || (owner.stands_for.is_none() && !self.repairs_narrowed());
         self.order.iter().copied().find(|owner| {
             let owner = &self.plan.owners[*owner];
             owner.is_free() && may_serve(owner) && self.plan.helps(owner, self.enough)
@@ -534,6 +534,9 @@ impl Reading {
         if self.is_answered() {
             // The next read finds the difference again.
             return None;
+        }
+        if self.repairs_narrowed() && self.may_come() < self.enough {
+            return self.read_whole(turn);
         }
         let may_catch_up = self.plan.may_catch_up(turn.view);
         if may_catch_up && self.is_outdated(turn) {
@@ -716,32 +719,6 @@ impl Reading {
     fn fail(self: Box<Self>, turn: &mut Turn<'_, '_>, error: CoordinatorError) -> Option<Pending> {
         self.purpose.fail(turn, self.times, error)
     }
-
-    /// Whether as many owners answered as the level asks for, and they lack something that the reader knows.
-    fn is_context_missed(&self) -> bool {
-        self.enough > self.plan.need
-    }
-
-    fn timeout(&self, turn: &Turn<'_, '_>) -> CoordinatorError {
-        if self.is_context_missed() {
-            return CoordinatorError::ContextNotMet { acked: self.answered(), replicas: self.plan.reports(turn.view) };
-        }
-        CoordinatorError::Timeout {
-            need: self.plan.need,
-            acked: self.answered(),
-            replicas: self.plan.reports(turn.view),
-        }
-    }
-
-    /// The error if too few owners can still answer.
-    fn failure(&self, turn: &Turn<'_, '_>) -> CoordinatorError {
-        if self.stage == Stage::Repairing || self.is_context_missed() {
-            // In the first case the value is known, but too few owners hold it for a monotonic read.
-            return self.timeout(turn);
-        }
-        let error = self.plan.shortfall(self.answered(), Applied::No).error();
-        error.with_reports(|| self.plan.reports(turn.view))
-    }
 }
 
 impl Request for Reading {
@@ -785,6 +762,9 @@ impl Request for Reading {
             return self.retry(turn);
         }
         if self.hedge_at.is_some_and(|at| at <= now) {
+            if self.repairs_narrowed() {
+                return self.read_whole(turn);
+            }
             self.hedge(turn);
         }
         Some(self)

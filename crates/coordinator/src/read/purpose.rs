@@ -8,7 +8,7 @@ use crate::{
     turn::{Pending, Turn},
 };
 use kula_actor::Reply;
-use kula_lattice::{Context, OpId, Partition, Slice, SliceLimit, idempotency};
+use kula_lattice::{Context, OpId, Partition, Slice, SliceLimit, Slices, idempotency};
 use kula_placement::ReadRepair;
 use kula_types::Timestamp;
 
@@ -42,6 +42,8 @@ pub(crate) enum Purpose {
 pub(crate) struct RowsPage {
     pub options: RowsOptions,
     pub slice: Slice,
+    /// The parts of the slice that are wanted; None for all of it.
+    pub slices: Option<Slices>,
     /// `SliceLimit::NONE` for the whole slice.
     pub limit: SliceLimit,
     /// Bytes of the rows that earlier pages brought.
@@ -106,6 +108,10 @@ impl Purpose {
             Purpose::Rows { page, .. } => page.slice.clone(),
             Purpose::Answer { .. } | Purpose::Context(_) | Purpose::Entry { .. } | Purpose::Rest => Slice::all(),
         }
+    }
+
+    pub(super) fn slices(&self) -> Option<&Slices> {
+        if let Purpose::Rows { page, .. } = self { page.slices.as_ref() } else { None }
     }
 
     pub(super) fn narrowing(&self) -> Option<&Narrowing> {

@@ -5,13 +5,15 @@ use crate::{
     messages::{RowSelection, Tombstones},
 };
 use kula_fault::{Mutant, planted};
-use kula_lattice::{Join, Partition, Row, Slice, SliceLimit, SortedMap};
+use kula_lattice::{Join, Partition, Row, Slice, SliceLimit, Slices, SortedMap};
 use kula_types::{ClusteringKey, Timestamp};
 use std::{collections::VecDeque, ops::Bound};
 
 pub struct Gathered {
     /// Slices to read, in reading order.
     rest: VecDeque<Slice>,
+    /// Number of those slices that the next page is of.
+    asked: usize,
     is_reverse: bool,
     has_statics: bool,
     /// Remaining budget of rows, and of their bytes.
@@ -56,6 +58,7 @@ impl Gathered {
         let found = Partition::default();
         Gathered {
             rest,
+            asked: 1,
             is_reverse,
             has_statics,
             rows_left: rows_max.max(1),
@@ -93,16 +96,50 @@ impl Gathered {
         if has_one_row || slice.is_void() || slice.is_row() {
             return Some((slice, SliceLimit::NONE));
         }
-        // The number of rows doubles with each page, because a slice may hold mostly deleted rows.
-        let rows = self.rows_left.saturating_mul(1 << self.pages.min(16)).min(limits::ROWS_PAGE_MAX);
-        Some((slice, SliceLimit { rows, bytes: limits::ROWS_PAGE_BYTES_MAX, is_reverse: self.is_reverse }))
+        Some((slice, self.limit(0)))
+    }
+
+    /// As `next`, for the next slices together. None unless several are left.
+    pub(crate) fn next_together(&mut self) -> Option<(Slices, SliceLimit)> {
+        self.rest.get(1)?;
+        let key_bytes = |bound: &Bound<ClusteringKey>| match bound {
+            Bound::Included(key) | Bound::Excluded(key) => key.as_bytes().len(),
+            Bound::Unbounded => 0,
+        };
+        let mut bytes = 0;
+        let fits = |slice: &&Slice| {
+            bytes += key_bytes(&slice.from) + key_bytes(&slice.to);
+            bytes <= limits::SLICES_BYTES_MAX
+        };
+        let mut slices = Vec::from_iter(self.rest.iter().take(limits::ROWS_PAGE_MAX).take_while(fits).cloned());
+        if self.is_reverse {
+            slices.reverse();
+        }
+        let slices = Slices::new(slices)?;
+        self.asked = slices.as_slice().len();
+        // A first page that was too short has met deleted rows, and each of the slices may have one.
+        Some((slices, self.limit(if self.has_begun() { self.asked } else { 0 })))
+    }
+
+    /// The limit of the next page, with room for `more` rows. It doubles with each page, because a slice may hold mostly
+    /// deleted rows.
+    fn limit(&self, more: usize) -> SliceLimit {
+        let rows = self.rows_left.saturating_mul(1 << self.pages.min(16)).saturating_add(more);
+        SliceLimit {
+            rows: rows.min(limits::ROWS_PAGE_MAX),
+            bytes: limits::ROWS_PAGE_BYTES_MAX,
+            is_reverse: self.is_reverse,
+        }
     }
 
     /// Adds a page, which has everything in `covers`, a part of the slice that was read. Rows that do not exist at `now`
     /// are left out.
     pub fn add(&mut self, page: Partition, covers: &Slice, now: Timestamp) {
         self.pages += 1;
-        let Some(slice) = self.rest.pop_front() else { return };
+        let asked = std::mem::replace(&mut self.asked, 1);
+        if self.rest.is_empty() {
+            return;
+        }
         let (stored, tombstones) =
             (page.rows.len(), (self.tombstones == Tombstones::Counted).then(|| page.tombstones()));
         let deleted_ranges = (self.ranges_bytes_left > 0).then(|| page.ranges.clone());
@@ -119,11 +156,10 @@ impl Gathered {
         let (count, last) = self.take(&page.rows);
         if count == 0 && !page.rows.is_empty() {
             // The rows of earlier pages leave no room for the first of these.
-            return self.rest.push_front(slice);
+            return;
         }
         let mut read = match last.filter(|_| count < page.rows.len()) {
-            Some(last) if self.is_reverse => slice.common(&Slice { from: Bound::Included(last), to: Bound::Unbounded }),
-            Some(last) => slice.common(&Slice { from: Bound::Unbounded, to: Bound::Included(last) }),
+            Some(last) => covers.through(&Slice::row(last), self.is_reverse),
             None => covers.clone(),
         };
         let Partition { floor, ranges, rows, .. } = page.clip(&read);
@@ -145,8 +181,22 @@ impl Gathered {
         if planted(Mutant::PageSkipsRow) {
             read = covers.clone();
         }
-        if let Some(rest) = slice.after(&read, self.is_reverse) {
-            self.rest.push_front(rest);
+        self.pass(&read, asked);
+    }
+
+    /// Removes from the first `asked` slices what was read.
+    fn pass(&mut self, read: &Slice, asked: usize) {
+        for _ in 0..asked {
+            let Some(slice) = self.rest.front_mut() else { return };
+            let is_unread = if self.is_reverse { slice.is_before(read) } else { read.is_before(slice) };
+            if asked > 1 && is_unread {
+                return;
+            }
+            let read = if asked > 1 { &slice.through(read, self.is_reverse) } else { read };
+            match slice.after(read, self.is_reverse) {
+                Some(rest) => return *slice = rest,
+                None => drop(self.rest.pop_front()),
+            }
         }
     }
 

@@ -76,13 +76,20 @@ impl RowsReading {
     }
 
     /// Asks for the next page, or answers if there is none.
-    fn ask(self, turn: &mut Turn<'_, '_>, plan: Plan) -> Option<Pending> {
-        let Some((slice, limit)) = self.gathered.next(plan.table.has_one_row()) else {
-            return self.answer(turn);
+    fn ask(mut self, turn: &mut Turn<'_, '_>, plan: Plan) -> Option<Pending> {
+        // Fallbacks can serve a single row, but no page of several.
+        let are_together = turn.view.ring.reads_parts() && !plan.has_fallbacks();
+        let (slices, (slice, limit)) = match are_together.then(|| self.gathered.next_together()).flatten() {
+            Some((slices, limit)) => (Some(slices.clone()), (slices.hull(), limit)),
+            None => match self.gathered.next(plan.table.has_one_row()) {
+                Some(next) => (None, next),
+                None => return self.answer(turn),
+            },
         };
         let page = RowsPage {
             options: self.options,
             slice,
+            slices,
             limit,
             held_bytes: self.gathered.bytes(),
             narrowing: self.narrowing.clone(),

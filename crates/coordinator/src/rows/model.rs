@@ -64,22 +64,24 @@ impl World {
         usize::try_from(self.rolls >> 33).unwrap() % below.max(1)
     }
 
-    /// A write that two of three owners have.
-    fn write(&mut self, name: &str, changes: Vec<RowChange>) {
+    /// A write that two of three owners have. Returns its delta.
+    fn write(&mut self, name: &str, changes: Vec<RowChange>) -> Partition {
         self.writer.advance(Duration::from_millis(1));
         self.coordinator.advance(Duration::from_millis(1));
         let write = KeyWrite { table: wide_table(), change: Change::Rows(changes), ..put("lww", name, "") };
         let (_, effects) = self.writer.write(write);
-        let without = node(1 + self.roll(3));
+        let (without, mut written) = (node(1 + self.roll(3)), Partition::default());
         for effect in effects {
             if let Effect::Send { to, op: ReplicaOp::Apply { mutation, .. }, .. } = effect
                 && to != without
             {
                 let Mutation { table, key, delta, .. } = Mutation::decode(&mutation).unwrap();
                 let index = (0..3).find(|index| node(index + 1) == to).unwrap();
-                self.replicas[index].partitions.entry((table, key)).or_default().join(delta);
+                self.replicas[index].partitions.entry((table, key)).or_default().join(delta.clone());
+                written = delta;
             }
         }
+        written
     }
 
     fn truth(&self, name: &str) -> Partition {
@@ -178,7 +180,7 @@ proptest! {
         seed in any::<u64>(),
     ) {
         let mut world = World::new(repair, seed);
-        writes.into_iter().for_each(|changes| world.write("k", changes));
+        writes.into_iter().for_each(|changes| drop(world.write("k", changes)));
         // Every other stretch between the cuts, or all.
         let ends: Vec<_> = cuts.into_iter().map(at).collect();
         let between = |pair: &[ClusteringKey]| Slice { from: Bound::Excluded(pair[0].clone()), to: Bound::Included(pair[1].clone()) };
@@ -223,7 +225,7 @@ proptest! {
     ) {
         let mut world = World::new(ReadRepair::Blocking, seed);
         let name = |key: u8| format!("key-{key}");
-        writes.into_iter().for_each(|(key, changes)| world.write(&name(key), changes));
+        writes.into_iter().for_each(|(key, changes)| drop(world.write(&name(key), changes)));
         let (mut from, mut found) = (Some(ScanPosition::From(Token::MIN)), BTreeMap::new());
         for _ in 0..200 {
             let Some(begin) = from else { break };
@@ -278,7 +280,7 @@ proptest! {
         seed in any::<u64>(),
     ) {
         let mut world = World::new(repair, seed);
-        changes.into_iter().for_each(|change| world.write("k", vec![change]));
+        changes.into_iter().for_each(|change| drop(world.write("k", vec![change])));
         let (columns, truth) = (Columns::above(ids, 10), world.truth("k"));
         let slice = if is_one_row { Slice::row(at(1)) } else { Slice::all() };
         let selection = RowSelection {
@@ -302,6 +304,39 @@ proptest! {
         let mut held = world.replicas.iter().flat_map(|replica| replica.partitions.values());
         prop_assert!(!held.any(Partition::is_narrowed), "a repair has stored a narrowed row");
         prop_assert_eq!(world.truth("k").normal(None), truth.normal(None));
+    }
+
+    // Promise: P5
+    #[test]
+    fn a_repair_after_a_read_of_some_columns_brings_whole_writes(
+        writes in prop::collection::vec(prop::collection::vec(change_of_a_column(), 1..4), 0..16),
+        column in (1u64..5).prop_map(ColumnId),
+        seed in any::<u64>(),
+    ) {
+        let (mut world, mut deltas) = (World::new(ReadRepair::Blocking, seed), Vec::new());
+        for changes in writes {
+            // Some writes lie before the time from which a second read fetches all columns, and some after it.
+            let pause = Duration::from_millis(15 * world.roll(3) as u64);
+            [&mut world.writer, &mut world.coordinator].into_iter().for_each(|it| it.advance(pause));
+            deltas.push(world.write("k", changes));
+        }
+        world.columns = Some(Columns::above(vec![column], 10));
+        let slices = vec![Slice::all()];
+        let selection = RowSelection { slices, is_reverse: false, from: None, rows_max: 9, bytes_max: 1 << 20, has_statics: true };
+        world.page(selection).unwrap();
+        let truth = world.truth("k").normal(None);
+        for held in world.replicas.iter().flat_map(|replica| replica.partitions.values()) {
+            for (row, delta) in deltas.iter().flat_map(|delta| delta.rows.keys().map(move |row| (row, delta))) {
+                // Parts that later writes have replaced need not arrive.
+                let mut current = delta.clone().normal(None).clip(&Slice::row(row.clone()));
+                current.statics = None;
+                let is_current = |id: &CellId, cell: &kula_lattice::Cell| truth.cell(row, id) == Some(cell);
+                current.rows.iter_mut().for_each(|(_, row)| row.cells.retain(|id, cell| is_current(id, cell)));
+                let cells = || current.rows.values().flat_map(|row| row.cells.iter());
+                let found = cells().filter(|(id, cell)| held.cell(row, id).is_some_and(|it| it.extent().highest == cell.extent().highest));
+                prop_assert!([0, cells().count()].contains(&found.count()), "a replica has a part of {current:?}");
+            }
+        }
     }
 }
 

@@ -167,6 +167,11 @@ impl Assignment {
         matches!((&self.operation, &self.ty), (Operation::Add(_) | Operation::Prepend(_), Type::List(_)))
     }
 
+    /// Whether a conditional write reads the column: it is a list that is changed in parts, or a single value.
+    pub fn may_read(&self) -> bool {
+        self.needs_list() || self.extends_list() || !self.ty.is_multi_cell()
+    }
+
     /// Whether the column must be read before it can be changed. A single value is a list of one.
     pub fn needs_list(&self) -> bool {
         match &self.operation {

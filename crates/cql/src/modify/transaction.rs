@@ -19,7 +19,7 @@ use crate::{
 use bytes::Bytes;
 use kula_coordinator::{RowAction, RowChange};
 use kula_kv::scales::{clustering_in, collection_in};
-use kula_lattice::{PartitionView, RowView, Slice};
+use kula_lattice::{CellRange, Columns, NamedCells, PartitionView, RowView, Slice};
 use kula_paxos::{Rows, limits::RANGES_MAX};
 use kula_types::{ClusteringKey, ColumnId, PartitionKey, Timestamp};
 use kula_values::{Native, Type, key::partition_key_values};
@@ -45,6 +45,9 @@ pub struct Transaction {
     /// Whether a refusal has the values of all static columns, and of all regular ones. Otherwise only compared ones have any.
     reads_statics: bool,
     reads_regulars: bool,
+    /// The lists and single values that the statements read before they change them, and the other single values that they
+    /// write. One of those usually shows that a row exists, so that its other columns need not be read.
+    assigned: Vec<ColumnId>,
     is_batch: bool,
 }
 
@@ -64,6 +67,7 @@ impl Transaction {
             compared: Vec::new(),
             reads_statics: false,
             reads_regulars: false,
+            assigned: Vec::new(),
             is_batch,
         };
         for ((plan, context), fixed) in plans.iter().zip(&fixed) {
@@ -91,6 +95,7 @@ impl Transaction {
             }
             .into());
         }
+        self.assigned.extend(step.assignments().iter().filter(|it| it.may_read()).map(|it| it.column));
         self.reads_regulars |= extent != Extent::Partition;
         self.reads_statics |= step.guard.is_some() && step.assignments().iter().any(|assignment| assignment.is_static);
         match &step.guard {
@@ -154,6 +159,31 @@ impl Transaction {
     pub fn rows(&self) -> Vec<Rows> {
         let first = self.shows_first_row().then(|| Rows::first(Slice::all()));
         first.into_iter().chain(self.slices.iter().cloned().map(Rows::deleted)).collect()
+    }
+
+    /// The columns that the conditions, the changes and a refusal need of large rows, and whether it matters that the static
+    /// row exists. `None` for whole rows.
+    pub fn needed(&self) -> Option<(Columns, bool)> {
+        // A single row that fails `IF EXISTS` has nothing to show.
+        let shows_no_row =
+            matches!(self.guards.first_key_value(), Some((Some(_), Guard::Exists(true))) if self.guards.len() == 1);
+        let shows_all = self.guards.values().any(|guard| matches!(guard, Guard::Exists(_)));
+        let has_static_guard = self.guards.contains_key(&None);
+        let mut ids = self.assigned.clone();
+        for (at, column) in self.table.columns.iter().enumerate() {
+            let (id, is_shown) = match column.location {
+                ColumnLocation::Static(id) => (id, self.reads_statics || has_static_guard),
+                ColumnLocation::Regular(id) => (id, self.reads_regulars && !shows_no_row),
+                _ => continue,
+            };
+            if self.compared.contains(&at) || (shows_all && is_shown) {
+                ids.push(id);
+                // The cells of scales cannot tell whether a row exists.
+                kula_schema::scales::of_collection(id, &column.ty).is_none().then_some(())?;
+            }
+        }
+        let columns = NamedCells::new(ids.into_iter().map(CellRange::column).collect()).into();
+        (!self.table.has_scaled_key).then_some((columns, self.reads_statics || has_static_guard))
     }
 
     /// The changes of the statements; `None` if a condition does not hold. All conditions see the state before.

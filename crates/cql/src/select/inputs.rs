@@ -156,23 +156,10 @@ impl RowInputs {
         self.of_partition.iter().chain(&self.of_row).filter(|input| input.stamp.is_some()).map(|input| input.column)
     }
 
-    /// The ids of the columns that are used, beside the key. None if rows are read whole.
-    pub fn stored_columns(&self, table: &Table) -> Option<kula_lattice::Columns> {
-        // A narrowed row with the scales of its key would seem to be complete, and they cannot tell whether it exists.
-        if self.scaled.iter().any(|(.., scales)| matches!(scales, Scales::Clustering(_))) {
-            return None;
-        }
-        let id_of = |column: &Column| match column.location {
-            ColumnLocation::Regular(id) | ColumnLocation::Static(id) => Some(id),
-            ColumnLocation::PartitionKey(_) | ColumnLocation::Clustering(_) | ColumnLocation::ContentType => None,
-        };
-        let hidden = self
-            .scaled
-            .iter()
-            .filter_map(|(.., scales)| if let Scales::Collection(id) = scales { Some(*id) } else { None });
-        let used = self.columns().filter_map(|at| id_of(&table.columns[at])).chain(hidden);
-        let used = kula_lattice::Columns::new(used.collect());
-        table.columns.iter().filter_map(id_of).any(|id| !used.contains(id)).then_some(used)
+    /// Each input from a row: its position, that of its column, and for a timestamp or a TTL the cells that it is about.
+    pub fn sources(&self) -> impl Iterator<Item = (usize, usize, Option<&Part>)> {
+        let all = self.of_partition.iter().chain(&self.of_row);
+        all.map(|input| (input.position, input.column, input.stamp.as_ref().map(|(_, part)| part)))
     }
 
     /// For each input, the column whose value it is.

@@ -29,6 +29,7 @@ mod index_rules;
 mod inputs;
 mod names;
 mod nearest;
+mod needed;
 mod ordering;
 mod plan;
 mod position;

@@ -38,8 +38,8 @@ pub struct Plan {
     pub(super) tested_inputs: RowInputs,
     pub(super) untested_inputs: RowInputs,
     pub(super) projection: Option<Projection>,
-    /// The stored columns that the inputs come from; None if those are all.
-    pub(super) needed: Option<kula_lattice::Columns>,
+    /// The stored cells that the inputs come from; None if those are all.
+    pub(super) needed: Option<super::needed::Needed>,
     /// Whether static cells are read: to be shown or tested, or because a partition that has nothing else is a row.
     pub(super) has_statics: bool,
     /// The plan for a role without `UNMASK`; None if the table has no masks.

@@ -3,6 +3,7 @@
 use super::{
     access, groups, index_rules,
     inputs::RowInputs,
+    needed::Needed,
     ordering::{is_reverse, ranking, sort_columns, without_repeats},
     plan::{Grouping, Order, Plan},
     projection::Projection,
@@ -112,6 +113,11 @@ fn plan(select: &Select, scope: Scope, table: &Arc<Table>, masks: bool) -> Resul
     markers.partition_key = restrictions.markers();
     let [tested_inputs, untested_inputs] =
         inputs.parted(|input| restrictions.row_filters.iter().any(|filter| filter.tests(input)));
+    let arguments = selection.aggregates.iter().filter_map(|aggregate| aggregate.argument.as_ref());
+    let terms =
+        selection.terms.iter().chain(arguments).chain(if let Grouping::By(by) = &grouping { &by[..] } else { &[] });
+    let filters = restrictions.row_filters.iter().chain(&restrictions.partition_filters);
+    let needed = Needed::of(table, &inputs, terms, |input| filters.clone().any(|filter| filter.tests(input)));
     Ok(Plan {
         tested_inputs,
         untested_inputs,
@@ -120,7 +126,7 @@ fn plan(select: &Select, scope: Scope, table: &Arc<Table>, masks: bool) -> Resul
         columns: columns.into(),
         has_statics: has_static_column && (inputs.has_statics(table) || !restrictions.restricts_rows()),
         projection: Projection::of(table, &selection, &inputs),
-        needed: inputs.stored_columns(table),
+        needed,
         selection,
         inputs,
         restrictions,

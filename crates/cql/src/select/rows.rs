@@ -22,6 +22,7 @@ use kula_schema::Table;
 use kula_types::{ClusteringKey, DecoratedKey, PartitionKey, Timestamp, Token};
 use kula_values::key::{clustering_key, partition_key};
 use std::{
+    borrow::Cow,
     cell::Cell,
     collections::BTreeMap,
     ops::{Bound, RangeBounds},
@@ -59,7 +60,7 @@ pub(super) struct Scanned {
 pub(super) struct Rows<'a, R> {
     pub reader: &'a R,
     origin: Origin<'a>,
-    needed: Option<&'a kula_lattice::Columns>,
+    needed: Option<Cow<'a, kula_lattice::Columns>>,
     partitioner: Partitioner,
     /// Whether reads go one by one, because their rows did not fit the memory together.
     is_one_by_one: Cell<bool>,
@@ -99,7 +100,7 @@ impl<'a, R: Reader> Rows<'a, R> {
         Ok(Rows {
             reader,
             origin,
-            needed: plan.needed.as_ref(),
+            needed: plan.needed.as_ref().map(|needed| needed.columns(context.bound)),
             partitioner: context.moment.partitioner,
             is_one_by_one: Cell::new(false),
             is_aggregated: matches!(plan.grouping, Grouping::All),
@@ -139,7 +140,7 @@ impl<'a, R: Reader> Rows<'a, R> {
             Origin::Stored(table) => {
                 let answer = self
                     .reader
-                    .read_rows(table, key.clone(), selection, self.needed)
+                    .read_rows(table, key.clone(), selection, self.needed.as_deref())
                     .await
                     .map_err(SelectError::Read)?;
                 let content = Content::Stored(answer.partition);

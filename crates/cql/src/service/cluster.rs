@@ -348,9 +348,11 @@ impl Reader for Cluster<'_> {
         columns: Option<&kula_lattice::Columns>,
     ) -> Result<RowsAnswer, ErrorMessage> {
         let counters = table.has_entries().then(|| Target { table: table.clone(), key: key.clone() });
+        // Narrowed rows tell which of them exist at the coordinator's time, and at no later one.
+        let columns = columns.filter(|_| self.now.is_none());
         // Counters take no conditions, so there is nothing for a serial read to settle.
         let answer = if let Some(serial) = serial_of(self.consistency).filter(|_| counters.is_none()) {
-            Box::pin(self.read_rows_serially(table, key, selection, serial)).await
+            Box::pin(self.read_rows_serially(table, key, (selection, columns), serial)).await
         } else {
             let send = |deadline, reply| {
                 let mut read = KeyRead::new(table.clone(), key, ReadForm::Rows(selection, reply), self.level, deadline);

@@ -17,8 +17,8 @@ use crate::{
 use kula_coordinator::{
     Change, CoordinatorError, Counted, ReadAnswer, RowChange, RowSelection, RowsAnswer, limits::ROWS_ANSWER_BYTES_MAX,
 };
-use kula_lattice::{PartitionView, Slice};
-use kula_paxos::{Condition, Decide, Decided, Report, Rows, Serial, State, Update};
+use kula_lattice::{Columns, PartitionView, Slice};
+use kula_paxos::{Asked, Condition, Decide, Decided, Report, Rows, Serial, State, Update};
 use kula_schema::Table;
 use kula_types::{PartitionKey, Timestamp};
 use std::sync::Arc;
@@ -64,8 +64,11 @@ pub(crate) async fn carry_out(
     };
     let condition = Condition { evaluate: Box::new(evaluate), bytes: request.bytes(), commit: cluster.level };
     let (table, key) = (&transaction.stored, &transaction.key);
-    let decided =
-        cluster.decide(table, key.clone(), serial, transaction.rows(), Some(condition)).await.map_err(|failure| {
+    let needed = transaction.needed().filter(|_| cluster.now.is_none());
+    let decided = cluster
+        .decide(table, key.clone(), serial, (transaction.rows(), needed), Some(condition))
+        .await
+        .map_err(|failure| {
             let is_available = |level| cluster.coordinators().check_available(table, key, level).is_ok();
             let is_of_commit = match &failure {
                 // A round waits for no more than a majority.
@@ -150,7 +153,7 @@ impl Cluster<'_> {
         &self,
         table: &Arc<Table>,
         key: PartitionKey,
-        selection: RowSelection,
+        selection: (RowSelection, Option<&Columns>),
         serial: Serial,
     ) -> Result<Counted<RowsAnswer>, Failure> {
         let _turn = self.connection.turns.acquire().await;
@@ -168,7 +171,7 @@ impl Cluster<'_> {
         key: PartitionKey,
         serial: Serial,
     ) -> Result<ReadAnswer, Failure> {
-        Ok(self.decide(table, key, serial, vec![Rows::first(Slice::all())], None).await?.into())
+        Ok(self.decide(table, key, serial, (vec![Rows::first(Slice::all())], None), None).await?.into())
     }
 
     async fn decide(
@@ -176,14 +179,18 @@ impl Cluster<'_> {
         table: &Arc<Table>,
         key: PartitionKey,
         serial: Serial,
-        rows: Vec<Rows>,
+        (rows, needed): (Vec<Rows>, Option<(Columns, bool)>),
         condition: Option<Condition>,
     ) -> Result<Decided, Failure> {
         let coordinators = self.coordinators();
         let timeout = if condition.is_some() { coordinators.write_timeout() } else { coordinators.read_timeout() };
         let paxos = &self.connection.shared.parts.paxos;
         let send = |deadline, reply| {
-            paxos.decide(Decide { table: table.clone(), key, serial, rows, condition, deadline, reply })
+            let request = Decide { table: table.clone(), key, serial, rows, condition, deadline, reply };
+            paxos.ask(match needed {
+                Some((columns, has_statics)) => Asked { request, columns: Some(columns), has_statics },
+                None => request.into(),
+            });
         };
         let decided = self.ask(timeout, send).await;
         if let Some(trace) = self.trace {

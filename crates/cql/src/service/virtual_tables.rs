@@ -54,7 +54,7 @@ pub(crate) async fn rows(
             system::of_roles(table, &roles.map_err(|error| caller::refused(&error))?)
         }
         _ => {
-            let rows = shared.with_view(|view| view.named_rows(table, named));
+            let rows = shared.with_view(|view| view.rows(table, named));
             rows.map_err(|not_ready| failure::not_serving(not_ready, &codes::NOT_READY))?
         }
     })

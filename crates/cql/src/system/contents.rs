@@ -8,13 +8,8 @@ use super::{
 };
 
 impl ClusterView<'_> {
-    /// All rows of a system table, those of one partition in the order of their clustering columns.
-    pub fn rows(&self, table: &SystemTable) -> Result<Vec<SystemRow>, NotReady> {
-        self.named_rows(table, &Named::default())
-    }
-
     /// The rows that a statement names, and perhaps others, in any order.
-    pub fn named_rows(&self, table: &SystemTable, named: &Named) -> Result<Vec<SystemRow>, NotReady> {
+    pub fn rows(&self, table: &SystemTable, named: &Named) -> Result<Vec<SystemRow>, NotReady> {
         Ok(match (table.keyspace, table.name) {
             ("system", "local") => vec![self.local()?],
             ("system", "peers") => self.peers()?,

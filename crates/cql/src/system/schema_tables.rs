@@ -198,11 +198,11 @@ impl ClusterView<'_> {
     /// The tables with the names of their keyspaces and their own.
     fn named_tables<'a>(&'a self, named: &'a Named) -> impl Iterator<Item = (&'a str, &'a str, &'a Table)> {
         self.named_keyspaces(named).flat_map(move |(keyspace, _)| {
-            let names = texts_or(named.rows.as_ref(), self.schema.tables_of(keyspace).map(|(name, _)| name));
-            names.into_iter().filter_map(move |name| {
-                let table = self.schema.table(self.schema.resolve(keyspace, name).ok()?.id)?;
-                Some((keyspace, name, &**table))
-            })
+            let all = named.rows.is_none().then(|| self.schema.tables_of(keyspace)).into_iter().flatten();
+            let names = texts_or(named.rows.as_ref(), std::iter::empty()).into_iter();
+            let found = names
+                .filter_map(move |name| Some((name, self.schema.table(self.schema.resolve(keyspace, name).ok()?.id)?)));
+            all.chain(found).map(move |(name, table)| (keyspace, name, &**table))
         })
     }
 }
@@ -321,6 +321,7 @@ fn virtual_columns_of(table: &SystemTable) -> Vec<SystemRow> {
 #[cfg(test)]
 mod tests {
     use crate::system::{
+        Named,
         fixture::{Cluster, cluster, node, shown},
         system_table, system_tables,
     };
@@ -361,7 +362,7 @@ mod tests {
         let cluster = shop();
         let rows_of = |name| {
             let table = system_table("system_schema", name).unwrap();
-            let rows = cluster.view().rows(table).unwrap();
+            let rows = cluster.view().rows(table, &Named::default()).unwrap();
             format!("{name}:\n{}", rows.iter().map(|row| shown(table, row)).collect::<Vec<_>>().join("\n"))
         };
         insta::assert_snapshot!(["keyspaces", "tables", "columns", "types"].map(rows_of).join("\n"));
@@ -373,8 +374,8 @@ mod tests {
         let values = |names: &[&'static str]| Some(names.iter().map(|name| bytes::Bytes::from(*name)).collect());
         for name in ["tables", "columns"] {
             let table = system_table("system_schema", name).unwrap();
-            let rows = |partitions, rows| cluster.view().named_rows(table, &super::Named { partitions, rows }).unwrap();
-            let all = cluster.view().rows(table).unwrap();
+            let rows = |partitions, rows| cluster.view().rows(table, &super::Named { partitions, rows }).unwrap();
+            let all = cluster.view().rows(table, &Named::default()).unwrap();
             assert!(!all.is_empty());
             assert_eq!(rows(values(&["shop"]), None), all);
             assert_eq!(rows(values(&["shop", "other", "shop"]), values(&["orders", "other", "orders"])), all);
@@ -386,7 +387,9 @@ mod tests {
     #[test]
     fn the_system_tables_describe_themselves() {
         let cluster = cluster(vec![node(1, 1)], 4);
-        let count = |name| cluster.view().rows(system_table("system_virtual_schema", name).unwrap()).unwrap().len();
+        let count = |name| {
+            cluster.view().rows(system_table("system_virtual_schema", name).unwrap(), &Named::default()).unwrap().len()
+        };
         let columns = system_tables().iter().map(|table| table.columns.len()).sum();
         assert_eq!([count("keyspaces"), count("tables"), count("columns")], [6, system_tables().len(), columns]);
         assert_eq!(cluster.schema, Schema::default(), "nothing of them is stored");
@@ -401,7 +404,7 @@ mod tests {
             let now = Timestamp::from_micros(1).unwrap();
             cluster.schema = cluster.schema.create_keyspace(&stored.parse().unwrap(), now).unwrap().0;
             let rows_of_it = |schema, name| {
-                let rows = cluster.view().rows(system_table(schema, name).unwrap()).unwrap();
+                let rows = cluster.view().rows(system_table(schema, name).unwrap(), &Named::default()).unwrap();
                 rows.iter().filter(|row| row.0[0].as_deref() == Some(stored.as_bytes())).count()
             };
             assert_eq!(rows_of_it("system_schema", "keyspaces"), 1, "{stored}");

@@ -128,6 +128,28 @@ impl Term {
         }
     }
 
+    /// Calls `visit` with each use of an input. If only an element or a slice is taken of it, `visit` also gets the terms of
+    /// the first and the last key.
+    pub(crate) fn visit_inputs(&self, visit: &mut impl FnMut(usize, Option<[Option<&Term>; 2]>)) {
+        match &self.node {
+            Node::Input(position) => visit(*position, None),
+            Node::Call(function, parts) => {
+                let keys = match (function, &parts[..]) {
+                    (Function::Element, [_, key]) => Some([Some(key), Some(key)]),
+                    (Function::Slice { has_from: true }, [_, from, to @ ..]) => Some([Some(from), to.first()]),
+                    (Function::Slice { has_from: false }, [_, to @ ..]) => Some([None, to.first()]),
+                    _ => None,
+                };
+                let whole = keys.and(parts.first()).and_then(Term::input_position);
+                whole.into_iter().for_each(|position| visit(position, keys));
+                parts[usize::from(whole.is_some())..].iter().for_each(|part| part.visit_inputs(visit));
+            }
+            Node::Compound(parts) => parts.iter().for_each(|part| part.visit_inputs(visit)),
+            Node::JsonRow(members) => members.iter().for_each(|(_, term)| term.visit_inputs(visit)),
+            Node::Constant(_) | Node::Marker(_) | Node::OfDocument(_) => {}
+        }
+    }
+
     /// Levels of calls and compound values.
     fn depth(&self) -> usize {
         match &self.node {

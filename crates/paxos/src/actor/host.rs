@@ -192,10 +192,13 @@ impl Host for NodeHost {
         table: TableId,
         key: &DecoratedKey,
         slices: Vec<(Slice, SliceLimit)>,
+        columns: Option<&kula_lattice::Columns>,
     ) -> Later<Result<Vec<SlicePage>, Refusal>> {
         let op = |(slice, limit)| {
             let (reply, page) = Reply::pair();
-            (ShardRead::new(table, key.clone(), slice, limit, reply), page)
+            let mut read = ShardRead::new(table, key.clone(), slice, limit, reply);
+            (read.columns, read.is_before_write) = (columns.cloned(), true);
+            (read, page)
         };
         let (ops, pending): (Vec<_>, Vec<_>) = slices.into_iter().map(op).unzip();
         let mut reads = ShardReads::new(ops);

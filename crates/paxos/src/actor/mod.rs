@@ -5,7 +5,7 @@ mod sweeper;
 mod tasks;
 
 use crate::{
-    Decide, Paxos, limits, lost_votes,
+    Asked, Paxos, limits, lost_votes,
     machine::{
         acceptor::{Acceptor, Message},
         proposer::Proposer,
@@ -156,11 +156,11 @@ impl Actor for InboundActor {
 
 supervised!(ProposerActor, AcceptorActor, InboundActor);
 
-impl Handler<Decide> for ProposerActor {
+impl Handler<Asked> for ProposerActor {
     type Result = ();
 
-    fn handle(&mut self, request: Decide, _: &mut Self::Context) {
-        self.proposer.receive(request);
+    fn handle(&mut self, asked: Asked, _: &mut Self::Context) {
+        self.proposer.receive(asked);
     }
 }
 

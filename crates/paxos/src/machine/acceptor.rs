@@ -19,7 +19,7 @@ use futures::{
 };
 use kula_actor::Reply;
 use kula_lattice::{Mutation, Slice, SliceLimit};
-use kula_replica::SchemaState;
+use kula_replica::{SchemaState, read_parts::cells_of};
 use kula_schema::Table;
 use kula_storage::votes;
 use kula_types::{DecoratedKey, Map, Mono, NodeId, PartitionKey, TableId};
@@ -74,6 +74,9 @@ impl Acceptor {
     pub fn receive(self: &Rc<Self>, message: Message) {
         let bytes = match &message.ask.step {
             Step::Peek(selections) | Step::Prepare(selections) => size_of_val(&selections[..]),
+            Step::PeekCells(selections, cells) | Step::PrepareCells(selections, cells) => {
+                size_of_val(&selections[..]) + size_of_val(&cells.ranges[..])
+            }
             Step::Accept(proposal) | Step::Commit(proposal) => proposal.mutation.as_ref().map_or(0, |it| it.0.len()),
         };
         let share = match self.budget.take(bytes + message.ask.key.0.len()) {
@@ -107,7 +110,7 @@ impl Acceptor {
 }
 
 pub async fn load(host: &dyn Host, table: TableId, key: &DecoratedKey) -> Result<Register, Refusal> {
-    let pages = host.read(votes::table_of(table), key, vec![(Slice::all(), SliceLimit::NONE)]).await?;
+    let pages = host.read(votes::table_of(table), key, vec![(Slice::all(), SliceLimit::NONE)], None).await?;
     pages.first().and_then(|page| form::register(&page.partition)).ok_or(Refusal::Unavailable)
 }
 
@@ -147,8 +150,8 @@ impl Task<'_> {
     fn next(&mut self, queue: &Queue) -> Option<usize> {
         let asks = || queue.waiting.iter().map(|(message, _)| &message.ask);
         let is_urgent = |ask: &AskAcceptor| match ask.step {
-            Step::Peek(_) => false,
-            Step::Prepare(_) => ask.ballot <= self.register.promised,
+            Step::Peek(_) | Step::PeekCells(..) => false,
+            Step::Prepare(_) | Step::PrepareCells(..) => ask.ballot <= self.register.promised,
             Step::Accept(_) | Step::Commit(_) => true,
         };
         asks().position(is_urgent).or_else(|| {
@@ -161,13 +164,13 @@ impl Task<'_> {
     async fn serve(&mut self, ask: &AskAcceptor) -> Result<Answer, Refusal> {
         let ballot = ask.ballot;
         match &ask.step {
-            Step::Peek(selections) => {
+            Step::Peek(selections) | Step::PeekCells(selections, _) => {
                 let mut answer = self.read(ask, selections).await?;
                 // A peek needs only the ballots.
                 answer.register.vote.iter_mut().for_each(|vote| vote.proposal = Proposal::default());
                 Ok(answer)
             }
-            Step::Prepare(selections) => {
+            Step::Prepare(selections) | Step::PrepareCells(selections, _) => {
                 self.admit(ballot)?;
                 let part = rules::promise(&self.register, ballot)?;
                 let stored = self.store(&part, selections.is_empty() || self.register != Register::default());
@@ -240,7 +243,11 @@ impl Task<'_> {
     /// All answers of a round are read under one seal. Otherwise one could have a value whose tombstone another has purged.
     async fn read(&mut self, ask: &AskAcceptor, selections: &[Selection]) -> Result<Answer, Refusal> {
         rules::same_version(ask.seal, self.admit(ask.ballot)?.seal_at(self.key.token).version())?;
-        let found = rows::read(self.host, self.budget, self.table, &self.key, selections).await?;
+        let columns = match &ask.step {
+            Step::PeekCells(_, cells) | Step::PrepareCells(_, cells) => Some(cells_of(cells.clone())),
+            Step::Peek(_) | Step::Prepare(_) | Step::Accept(_) | Step::Commit(_) => None,
+        };
+        let found = rows::read(self.host, self.budget, self.table, &self.key, selections, columns.as_ref()).await?;
         let table = self.admit(ask.ballot)?;
         rules::same_version(ask.seal, table.seal_at(self.key.token).version())?;
         Ok(Answer { register: self.register.clone(), ..rows::answer(found, table.floor()) })

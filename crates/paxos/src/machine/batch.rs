@@ -6,10 +6,11 @@ use super::{
     rows,
 };
 use crate::{
-    Decide, Decided,
+    Asked, Decide, Decided,
     mutant::{Mutant, planted},
 };
 use kula_coordinator::{Applied, CoordinatorError, Stamper};
+use kula_lattice::{Columns, NamedCells};
 use kula_types::TableId;
 use kula_wire::verbs::paxos::{Ballot, Proposal, Selection};
 use std::cell::RefCell;
@@ -18,11 +19,15 @@ pub struct Member {
     pub request: Decide,
     /// For each of its `rows`, the position among the batch's selections.
     pub selections: Vec<usize>,
+    /// As in `Asked`.
+    pub has_statics: bool,
 }
 
 struct Batch<'a> {
     members: Vec<Member>,
     selections: Vec<Selection>,
+    /// The cells that the members need of large rows. None if one needs whole rows, or once a round has shown that.
+    columns: Option<Columns>,
     stamper: &'a RefCell<Stamper>,
     /// The mutations that were proposed without a known outcome. At most one of them is ever decided.
     attempts: Vec<Attempt>,
@@ -36,7 +41,7 @@ struct Attempt {
 }
 
 /// Decides the requests in their order, and answers each.
-pub async fn decide(mut rounds: Rounds, requests: Vec<Decide>, stamper: &RefCell<Stamper>) {
+pub async fn decide(mut rounds: Rounds, requests: Vec<Asked>, stamper: &RefCell<Stamper>) {
     let mut batch = Batch::new(requests, stamper);
     let outcome = loop {
         let outcome = match rounds.begin() {
@@ -74,10 +79,15 @@ pub async fn decide(mut rounds: Rounds, requests: Vec<Decide>, stamper: &RefCell
 }
 
 impl Batch<'_> {
-    fn new(requests: Vec<Decide>, stamper: &RefCell<Stamper>) -> Batch<'_> {
-        let may_peek = requests.iter().all(|request| request.condition.is_none());
+    fn new(requests: Vec<Asked>, stamper: &RefCell<Stamper>) -> Batch<'_> {
+        let may_peek = requests.iter().all(|asked| asked.request.condition.is_none());
+        let named = requests.iter().map(|asked| asked.columns.as_ref().map(Columns::named)).collect::<Option<Vec<_>>>();
+        let columns = named.and_then(|named| {
+            let ranges = named.iter().flat_map(|named| named.ranges.iter().cloned()).collect();
+            Some(NamedCells { ranges, ..**named.first()? }.into())
+        });
         let mut all: Vec<Selection> = Vec::new();
-        let member = |request: Decide| {
+        let member = |Asked { request, has_statics, .. }| {
             let of_others = all.len();
             let position = |selection: Selection| {
                 all[..of_others].iter().position(|known| *known == selection).unwrap_or_else(|| {
@@ -85,27 +95,38 @@ impl Batch<'_> {
                     all.len() - 1
                 })
             };
-            Member { selections: request.rows.iter().map(rows::selection).map(position).collect(), request }
+            Member {
+                selections: request.rows.iter().map(rows::selection).map(position).collect(),
+                has_statics,
+                request,
+            }
         };
         Batch {
             members: requests.into_iter().map(member).collect(),
             selections: all,
+            columns,
             stamper,
             attempts: Vec::new(),
             may_peek,
         }
     }
 
-    /// One round; `None` if it has only finished an earlier proposal.
+    /// One round; `None` if it has only finished an earlier proposal, or has found that the members need whole rows.
     async fn run(&mut self, mut round: Round<'_>) -> Result<Option<Vec<Verdict>>, Failure> {
         let count = self.selections.len();
+        // An update must rise above the values and tombstones that are not older than the present, in whichever column.
+        let (since, columns) = (round.rounds.host.wall(), self.columns.as_ref().filter(|_| round.ring.reads_parts()));
+        let columns = columns.map(|columns| columns.since(Some(since)));
+        let columns = columns.as_ref();
         if std::mem::take(&mut self.may_peek)
-            && let Some(answers) = round.peek(self.selections.clone()).await?
+            && let Some(answers) = round.peek(self.selections.clone(), columns).await?
             && let Some(read) = rows::join(answers.iter(), count).filter(|read| read.is_agreed)
         {
-            return Ok(Some(self.evaluate(&round, read, Proposal::default())?.1));
+            let evaluated = self.evaluate(&round, read, columns, Proposal::default())?;
+            self.may_peek = evaluated.is_none();
+            return Ok(evaluated.map(|(_, verdicts)| verdicts));
         }
-        let Promises { latest, current } = round.prepare(self.selections.clone()).await?;
+        let Promises { latest, current } = round.prepare(self.selections.clone(), columns).await?;
         let mut own = self.attempts.iter().position(|attempt| latest.origins.contains(&attempt.origin));
         if planted(Mutant::OutcomeNotLookedUp) {
             own = None;
@@ -121,10 +142,15 @@ impl Batch<'_> {
         if planted(Mutant::ReadNotRepaired) {
             read.is_agreed = true;
         }
+        if !read.is_agreed && read.partition.is_narrowed() {
+            // A repair needs whole rows.
+            self.columns = None;
+            return Ok(None);
+        }
         if !read.is_agreed {
             round.repair(read.partition.clone()).await?;
         }
-        let (proposal, verdicts) = self.evaluate(&round, read, latest)?;
+        let Some((proposal, verdicts)) = self.evaluate(&round, read, columns, latest)? else { return Ok(None) };
         if proposal.mutation.is_none() {
             if planted(Mutant::UnmetNotProposed) {
                 return Ok(Some(verdicts));
@@ -137,12 +163,16 @@ impl Batch<'_> {
         Ok(self.attempts.pop().map(|attempt| attempt.verdicts))
     }
 
+    /// `None` if narrowed rows cannot decide a member. The next round then reads whole ones.
     fn evaluate(
-        &self,
+        &mut self,
         round: &Round<'_>,
         read: rows::Joined,
+        columns: Option<&Columns>,
         latest: Proposal,
-    ) -> Result<(Proposal, Vec<Verdict>), Failure> {
-        evaluate(round, &self.members, read, latest, &mut self.stamper.borrow_mut()).map_err(Failure::Final)
+    ) -> Result<Option<(Proposal, Vec<Verdict>)>, Failure> {
+        let evaluated = evaluate(round, &self.members, (read, columns), latest, &mut self.stamper.borrow_mut());
+        self.columns.take_if(|_| matches!(evaluated, Ok(None)));
+        evaluated.map_err(Failure::Final)
     }
 }

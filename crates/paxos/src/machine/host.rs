@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use futures::future::{Either, LocalBoxFuture, select};
 use kula_coordinator::CoordinatorError;
-use kula_lattice::{Mutation, Partition, Slice, SliceLimit, SlicePage};
+use kula_lattice::{Columns, Mutation, Partition, Slice, SliceLimit, SlicePage};
 use kula_placement::Ring;
 use kula_replica::{RangePage, SchemaState};
 use kula_schema::{Schema, Table};
@@ -45,11 +45,13 @@ pub trait Host {
     ) -> Result<(), CoordinatorError>;
     fn replicate(&self, write: Replicate) -> Later<Result<(), CoordinatorError>>;
 
+    /// Large rows may be narrowed to `columns`, unless a mutation could take them past their largest size.
     fn read(
         &self,
         table: TableId,
         key: &DecoratedKey,
         slices: Vec<(Slice, SliceLimit)>,
+        columns: Option<&Columns>,
     ) -> Later<Result<Vec<SlicePage>, Refusal>>;
     /// Writes to a table of votes, and syncs the log. A full disk refuses the write unless it `takes_reserve`.
     fn store(&self, mutation: Mutation, takes_reserve: bool) -> Later<Result<(), Refusal>>;

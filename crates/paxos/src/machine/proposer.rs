@@ -10,7 +10,7 @@ use super::{
     host::{Count, Host, Replicate, within},
     round::{Rounds, Subject, count},
 };
-use crate::{Decide, Decided, Phase, Report, Serial, limits};
+use crate::{Asked, Decide, Decided, Phase, Report, Serial, limits};
 use kula_actor::Reply;
 use kula_coordinator::{Applied, CoordinatorError, Stamper};
 use kula_schema::Table;
@@ -19,7 +19,7 @@ use kula_types::{
 };
 use std::{cell::RefCell, collections::VecDeque, mem, rc::Rc};
 
-type Queue = VecDeque<(Decide, Share)>;
+type Queue = VecDeque<(Asked, Share)>;
 
 pub struct Proposer {
     host: Rc<dyn Host>,
@@ -41,12 +41,13 @@ impl Proposer {
         })
     }
 
-    pub fn receive(self: &Rc<Self>, mut request: Decide) {
+    pub fn receive(self: &Rc<Self>, mut asked: Asked) {
+        let request = &mut asked.request;
         let (reply, decided) = Reply::pair();
         let (proposer, client) = (self.clone(), mem::replace(&mut request.reply, reply));
         let (table, is_read) = (request.table.clone(), request.condition.is_none());
         self.host.spawn(Box::pin(async move {
-            let answer = proposer.serve(request, async { decided.await.ok() }).await;
+            let answer = proposer.serve(asked, async { decided.await.ok() }).await;
             let outcome = match &answer {
                 Ok(_) if is_read => "read",
                 Ok(Decided { applied: Some(_), .. }) => "applied",
@@ -61,14 +62,14 @@ impl Proposer {
 
     async fn serve(
         self: &Rc<Self>,
-        request: Decide,
+        asked: Asked,
         decided: impl Future<Output = Option<Result<Decided, CoordinatorError>>>,
     ) -> Result<Decided, CoordinatorError> {
-        let (host, began) = (&*self.host, self.host.now());
+        let (host, began, request) = (&*self.host, self.host.now(), &asked.request);
         let (table, key, serial, deadline) =
             (request.table.clone(), request.key.clone(), request.serial, request.deadline);
-        let level = self.check(&request)?;
-        self.enqueue(request)?;
+        let level = self.check(request)?;
+        self.enqueue(asked)?;
         // The round ends at the deadline too, and its error names the voters that were silent.
         let mut decided = within(host, deadline.after(limits::PAUSE), decided)
             .await
@@ -116,7 +117,8 @@ impl Proposer {
         Report { rf: count(ring.settings(&table.keyspace).map_or(0, voters)), ..Report::default() }.unknown()
     }
 
-    fn enqueue(self: &Rc<Self>, request: Decide) -> Result<(), Overload> {
+    fn enqueue(self: &Rc<Self>, asked: Asked) -> Result<(), Overload> {
+        let request = &asked.request;
         let bytes = request.key.as_bytes().len() + size_of_val(&request.rows[..]);
         let share = self.budget.take(bytes + request.condition.as_ref().map_or(0, |condition| condition.bytes))?;
         let mut queues = self.queues.borrow_mut();
@@ -131,14 +133,16 @@ impl Proposer {
                 limits::WAITING_MAX,
             ));
         }
-        queue.push_back((request, share));
+        queue.push_back((asked, share));
         Ok(())
     }
 
     async fn run(self: Rc<Self>, id: (TableId, PartitionKey)) {
         loop {
-            let (requests, _shares): (Vec<Decide>, Vec<Share>) = self.next_batch(&id).into_iter().unzip();
-            let Some(last) = requests.iter().max_by_key(|request| request.deadline) else { break };
+            let (requests, _shares): (Vec<Asked>, Vec<Share>) = self.next_batch(&id).into_iter().unzip();
+            let Some(last) = requests.iter().map(|asked| &asked.request).max_by_key(|request| request.deadline) else {
+                break;
+            };
             let key = DecoratedKey::new(self.host.ring().token(&id.1), id.1.clone());
             let (table, serial, deadline) = (last.table.clone(), last.serial, last.deadline);
             let subject = Subject { table, key, serial, proposer: self.id, is_sweep: false, deadline };
@@ -154,11 +158,11 @@ impl Proposer {
     fn next_batch(&self, id: &(TableId, PartitionKey)) -> Queue {
         let mut queues = self.queues.borrow_mut();
         let Some(queue) = queues.get_mut(id).filter(|queue| !queue.is_empty()) else { return Queue::new() };
-        let (mut ranges, mut bytes, first) = (0, 0, &queue[0].0);
+        let (mut ranges, mut bytes, first) = (0, 0, &queue[0].0.request);
         let is_wide = |request: &Decide| {
             request.rows.iter().any(|rows| rows.rows_max > limits::BATCH_RANGES_MAX && !rows.slice.is_row())
         };
-        let fits = |(request, share): &&(Decide, Share)| {
+        let fits = |(Asked { request, .. }, share): &&(Asked, Share)| {
             (ranges, bytes) = (ranges + request.rows.len(), bytes + share.memory.bytes());
             let is_alike =
                 request.serial == first.serial && (request.table.has_one_row() || is_wide(request) == is_wide(first));

@@ -15,9 +15,9 @@ use futures::{
     stream::FuturesUnordered,
 };
 use kula_coordinator::{Applied, CoordinatorError, ReplicaOutcome, ReplicaReport};
-use kula_lattice::{Mutation, Partition};
+use kula_lattice::{Columns, Mutation, Partition};
 use kula_placement::Ring;
-use kula_replica::ReplicaError;
+use kula_replica::{ReplicaError, read_parts::cells_sent};
 use kula_schema::Table;
 use kula_types::{Consistency, DecoratedKey, Mono, NodeId, Overload, Seal, SealVersion};
 use kula_wire::{
@@ -130,23 +130,39 @@ impl Rounds {
 
 impl Round<'_> {
     /// The answers of a quorum at which no round is open or unfinished; `None` if there is no such quorum.
-    pub async fn peek(&mut self, selections: Vec<Selection>) -> Result<Option<Vec<Answer>>, Failure> {
+    pub async fn peek(
+        &mut self,
+        selections: Vec<Selection>,
+        columns: Option<&Columns>,
+    ) -> Result<Option<Vec<Answer>>, Failure> {
         let is_calm = |(_, answer): &(Voter, Answer)| {
             if planted(Mutant::PeekIgnoresPromises) {
                 return true;
             }
             answer.register.promised == answer.register.committed
         };
-        let poll = self.poll(Step::Peek(selections), |round, poll| round.is_settled(poll)).await?;
+        let step = match columns {
+            Some(columns) => Step::PeekCells(selections, cells_sent(columns)),
+            None => Step::Peek(selections),
+        };
+        let poll = self.poll(step, |round, poll| round.is_settled(poll)).await?;
         Ok((self.is_settled(&poll) && poll.answers.iter().all(is_calm)).then(|| poll.into_current()))
     }
 
-    pub async fn prepare(&mut self, selections: Vec<Selection>) -> Result<Promises, Failure> {
+    pub async fn prepare(
+        &mut self,
+        selections: Vec<Selection>,
+        columns: Option<&Columns>,
+    ) -> Result<Promises, Failure> {
         let is_finished = |round: &Round<'_>, poll: &Poll| round.rounds.finished == Some(poll.highest_vote());
         let is_enough = |round: &Round<'_>, poll: &Poll| {
             round.electorate.is_for_sweep || is_finished(round, poll) || round.is_settled(poll)
         };
-        let poll = self.poll(Step::Prepare(selections), is_enough).await?;
+        let step = match columns {
+            Some(columns) => Step::PrepareCells(selections, cells_sent(columns)),
+            None => Step::Prepare(selections),
+        };
+        let poll = self.poll(step, is_enough).await?;
         let fenced = self.seal.fenced.map_or(0, |fenced| fenced.epoch);
         let latest = rules::latest(poll.answers.iter().map(|(_, answer)| &answer.register), fenced);
         let mut is_any_quorum_current = is_finished(self, &poll);
@@ -253,8 +269,8 @@ impl Round<'_> {
     /// Sends a step and waits for a quorum. The other voters get a little more time unless that `is_enough`.
     async fn poll(&mut self, step: Step, is_enough: impl Fn(&Round<'_>, &Poll) -> bool) -> Result<Poll, Failure> {
         let (name, served) = match step {
-            Step::Peek(_) => ("peek", ReplicaOutcome::Data),
-            Step::Prepare(_) => ("prepare", ReplicaOutcome::Data),
+            Step::Peek(_) | Step::PeekCells(..) => ("peek", ReplicaOutcome::Data),
+            Step::Prepare(_) | Step::PrepareCells(..) => ("prepare", ReplicaOutcome::Data),
             Step::Accept(Proposal { mutation: None, .. }) => ("accept", ReplicaOutcome::Data),
             Step::Accept(_) => ("accept", ReplicaOutcome::Applied),
             Step::Commit(_) => ("commit", ReplicaOutcome::Applied),

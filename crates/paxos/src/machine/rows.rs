@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{Rows, limits};
 use kula_lattice::{
-    Join, Partition, Row, Slice, SliceLimit,
+    Columns, Join, Partition, Row, Slice, SliceLimit,
     codec::{Input, decode_partition, encode_partition},
 };
 use kula_types::{ClusteringKey, DecoratedKey, Key, TableId};
@@ -36,6 +36,7 @@ pub async fn read(
     table: TableId,
     key: &DecoratedKey,
     selections: &[Selection],
+    columns: Option<&Columns>,
 ) -> Result<Joined, Refusal> {
     let (mut partition, mut covers, mut bytes) = (Partition::default(), Vec::new(), 0);
     for chunk in reads(selections).chunks(limits::READ_AT_ONCE) {
@@ -43,7 +44,7 @@ pub async fn read(
             break;
         }
         let _share = budget.take(bytes).map_err(|overload| budget::refusal(&overload))?;
-        for page in host.read(table, key, chunk.to_vec()).await? {
+        for page in host.read(table, key, chunk.to_vec(), columns).await? {
             if bytes < limits::ROWS_BYTES_MAX {
                 bytes += page.partition.rows.values().map(Row::value_bytes).sum::<usize>();
                 partition.join(page.partition);

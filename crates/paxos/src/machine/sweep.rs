@@ -181,7 +181,7 @@ fn serial_of(register: &Register) -> Serial {
 
 async fn repeat_latest(rounds: &mut Rounds) -> Result<(), Failure> {
     let mut round = rounds.begin().map_err(Failure::Final)?;
-    let promises = round.prepare(Vec::new()).await?;
+    let promises = round.prepare(Vec::new(), None).await?;
     round.decide(promises.latest).await
 }
 

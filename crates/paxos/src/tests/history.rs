@@ -52,7 +52,10 @@ pub fn log(partition: &Partition) -> Vec<usize> {
 }
 
 fn put(row: usize, value: usize) -> RowChange {
-    let cells = vec![CellChange::Put { id: CellId::simple(ColumnId(1)), value: value.to_be_bytes().to_vec().into() }];
+    // No request needs the second column.
+    let cell =
+        |column| CellChange::Put { id: CellId::simple(ColumnId(column)), value: value.to_be_bytes().to_vec().into() };
+    let cells = vec![cell(1), cell(2)];
     RowChange::new(RowAction::Update { clustering: ClusteringKey::copy_from(&row.to_be_bytes()), cells })
 }
 
@@ -80,7 +83,9 @@ impl World {
             deadline: began.after(Duration::from_millis(timeout_millis)),
             reply,
         };
-        self.nodes[node].process.borrow().as_ref().ok_or(CoordinatorError::Stopping)?.proposer.receive(decide);
+        let columns = (id % 3 != 0).then(|| kula_lattice::Columns::above(vec![ColumnId(1)], 0));
+        let asked = crate::Asked { request: decide, columns, has_statics: true };
+        self.nodes[node].process.borrow().as_ref().ok_or(CoordinatorError::Stopping)?.proposer.receive(asked);
         let answer = answer.await.unwrap_or(Err(crate::Report::default().unknown()));
         let is_applied = answer
             .as_ref()

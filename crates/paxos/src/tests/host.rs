@@ -148,7 +148,7 @@ impl Host for SimulatedHost {
 
     fn ask(&self, voters: &[NodeId], ask: AskAcceptor, _: Mono) -> Vec<Later<Result<Answer, Refusal>>> {
         let step = match ask.step {
-            Step::Peek(_) | Step::Prepare(_) => "prepare",
+            Step::Peek(_) | Step::Prepare(_) | Step::PeekCells(..) | Step::PrepareCells(..) => "prepare",
             Step::Accept(_) => "accept",
             Step::Commit(_) => "commit",
         };
@@ -198,12 +198,19 @@ impl Host for SimulatedHost {
         table: TableId,
         _: &DecoratedKey,
         slices: Vec<(Slice, SliceLimit)>,
+        columns: Option<&kula_lattice::Columns>,
     ) -> Later<Result<Vec<SlicePage>, Refusal>> {
+        let columns = columns.cloned();
         self.on_disk(move |_, node| {
+            let rows = |covers: &Slice| {
+                let mut rows = node.data.borrow().clone().clip(covers);
+                columns.iter().for_each(|columns| rows.narrow(columns));
+                rows
+            };
             let page = |(covers, _)| match votes::is_table(table) {
                 true => Ok(SlicePage { partition: node.votes.borrow().clone(), covers }),
                 false if node.is_incomplete.get() => Err(Refusal::Unavailable),
-                false => Ok(SlicePage { partition: node.data.borrow().clone().clip(&covers), covers }),
+                false => Ok(SlicePage { partition: rows(&covers), covers }),
             };
             slices.into_iter().map(page).collect()
         })

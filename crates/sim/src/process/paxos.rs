@@ -148,7 +148,7 @@ impl Process {
         host.view.replace(view);
         match event {
             PaxosEvent::Woken => {}
-            PaxosEvent::Decide(decide) => proposer.receive(decide),
+            PaxosEvent::Decide(decide) => proposer.receive(decide.into()),
             PaxosEvent::Asked(message) => acceptor.receive(message),
             PaxosEvent::Settle { horizon, scope, reply } => {
                 let left = unswept(host.clone(), Goal::Seal { horizon, scope });
@@ -288,10 +288,13 @@ impl Host for PostingHost {
         table: TableId,
         key: &DecoratedKey,
         slices: Vec<(Slice, SliceLimit)>,
+        columns: Option<&kula_lattice::Columns>,
     ) -> Later<Result<Vec<SlicePage>, Refusal>> {
         let op = |(slice, limit)| {
             let (reply, page) = Reply::pair();
-            (ShardRead::new(table, key.clone(), slice, limit, reply), page.map(served))
+            let mut read = ShardRead::new(table, key.clone(), slice, limit, reply);
+            (read.columns, read.is_before_write) = (columns.cloned(), true);
+            (read, page.map(served))
         };
         let (ops, pages): (Vec<_>, Vec<_>) = slices.into_iter().map(op).unzip();
         self.post.message(Message::Read { shard: self.shard(key.token), ops });

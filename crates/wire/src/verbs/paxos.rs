@@ -3,6 +3,7 @@
 use crate::{
     Blob,
     verb::{Lane, Verb},
+    verbs::replica::NamedCells,
 };
 use kula_types::{SealVersion, TableId, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -73,6 +74,9 @@ pub enum Step {
     Accept(Proposal),
     /// Applies a proposal that a quorum has accepted under this ballot.
     Commit(Proposal),
+    /// As `Peek` and `Prepare`, with large rows narrowed to some cells. From cluster format 7 on.
+    PeekCells(#[serde(deserialize_with = "crate::list::grown")] Vec<Selection>, NamedCells),
+    PrepareCells(#[serde(deserialize_with = "crate::list::grown")] Vec<Selection>, NamedCells),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -160,6 +160,31 @@ pub enum AnyRead {
     Whole(Read),
     Columns(ReadColumns),
     Guests(ReadGuests),
+    /// From cluster format 7 on.
+    Parts(ReadParts),
+}
+
+/// A `Read` of several slices, or of some cells of large rows.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReadParts {
+    pub read: Read,
+    /// As in `ReadGuests`.
+    pub of_guests: bool,
+    /// The parts of the read's range that are wanted, ascending; empty for all of it.
+    #[serde(deserialize_with = "crate::list::grown")]
+    pub slices: Vec<(Bound<Blob>, Bound<Blob>)>,
+    pub cells: Option<NamedCells>,
+}
+
+/// As `kula_lattice::NamedCells`. From cluster format 7 on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NamedCells {
+    /// Each has a column, its first path, and its last one unless that is the column's end.
+    #[serde(deserialize_with = "crate::list::grown")]
+    pub ranges: Vec<(ColumnId, Blob, Option<Blob>)>,
+    pub whole_bytes_max: u64,
+    pub other_cells_max: u64,
+    pub since: Option<Timestamp>,
 }
 
 /// A `ReadRange` of a scan that began after some node had each of these seals. From cluster format 6 on.

@@ -338,7 +338,7 @@ impl Reader for Store {
         let (mut partition, next) = self.gather(&self.partition(table, key), &selection, &mut row_budget);
         if let Some(columns) = columns.filter(|_| !table.has_entries()) {
             let mut narrowed = partition.clone();
-            narrowed.narrow(&kula_lattice::Columns::above(columns.ids().to_vec(), 0));
+            narrowed.narrow(&kula_lattice::NamedCells { whole_bytes_max: 0, ..columns.named().clone() }.into());
             partition = narrowed.without_traces(self.now, true).unwrap_or(partition);
         }
         let timing = Timing::default();
