@@ -1,4 +1,4 @@
-//! The actor that folds counters in the background. It owns no data, so it restarts after a panic.
+//! The actor that folds counters in the background, and sums up the additions to hot ones. It owns no data, so it restarts after a panic.
 
 use crate::{
     cluster::{CellAt, Target},
@@ -7,6 +7,7 @@ use crate::{
     handle::{Crdts, Shared, TimedCluster},
     limits,
     mint::Minter,
+    together::{self, OpenAdditions, Sum, Sums},
 };
 use actix::prelude::{Actor, ActorFutureExt, AsyncContext, Handler, WrapFuture};
 use kula_actor::{ActorThread, ChildSpec, Counter, KulaContext, MailboxConfig, OnPanic, Registry, child, supervised};
@@ -33,6 +34,8 @@ pub(crate) struct FoldActor {
     bytes: usize,
     /// Timers that will look at a counter again.
     second_looks: usize,
+    /// Invariant: a timer is set unless they are empty.
+    sums: Sums,
     metrics: Metrics,
     log: slog::Logger,
 }
@@ -61,6 +64,10 @@ pub(crate) struct FoldCounters {
     pub counters: Vec<CellAt>,
 }
 
+#[derive(actix::Message)]
+#[rtype(result = "()")]
+pub(crate) struct AddTogether(pub Sum);
+
 /// Creates the actor at the path `crdt`.
 pub fn spawn(Spawn { coordinators, actor, thread, log }: Spawn, registry: &Registry) -> (Crdts, ChildSpec) {
     let shared = Shared { coordinators, minter: Arc::new(Mutex::new(Minter::new(actor))) };
@@ -74,11 +81,12 @@ pub fn spawn(Spawn { coordinators, actor, thread, log }: Spawn, registry: &Regis
         counters: Set::default(),
         bytes: 0,
         second_looks: 0,
+        sums: Sums::default(),
         metrics: metrics.clone(),
         log: log.clone(),
     };
     let (folder, spec) = child(registry, "crdt", MailboxConfig::default(), OnPanic::Restart, thread, factory);
-    (Crdts { shared, folder }, spec)
+    (Crdts { shared, folder, open: Arc::new(OpenAdditions::new()) }, spec)
 }
 
 impl Actor for FoldActor {
@@ -94,6 +102,17 @@ impl Handler<FoldCounters> for FoldActor {
         for at in counters {
             self.enqueue(Fold { target: target.clone(), at, is_second_look: false }, ctx);
         }
+    }
+}
+
+impl Handler<AddTogether> for FoldActor {
+    type Result = ();
+
+    fn handle(&mut self, AddTogether(addition): AddTogether, ctx: &mut Self::Context) {
+        if self.sums.is_empty() {
+            ctx.run_later(limits::SUMMED_FOR, |actor, ctx| actor.sums.take().for_each(|sum| actor.write(sum, ctx)));
+        }
+        self.sums.add(addition).into_iter().for_each(|alone| self.write(alone, ctx));
     }
 }
 
@@ -120,6 +139,15 @@ impl Fold {
 }
 
 impl FoldActor {
+    fn write(&self, Sum { request, deadline, replies }: Sum, ctx: &mut KulaContext<Self>) {
+        let (shared, target) = (self.shared.clone(), request.target.clone());
+        let written = async move { shared.write(&request, deadline, true).await };
+        ctx.spawn(written.into_actor(self).map(move |(outcome, counters), actor, ctx| {
+            together::answer(replies, &outcome);
+            actor.handle(FoldCounters { target, counters }, ctx);
+        }));
+    }
+
     fn enqueue(&mut self, fold: Fold, ctx: &mut KulaContext<Self>) {
         if self.bytes + fold.bytes() <= limits::FOLDS_BYTES_MAX && self.counters.insert(fold.id()) {
             self.bytes += fold.bytes();

@@ -1,7 +1,7 @@
 //! The handle through which front ends read and change typed values. Its requests run on the caller's thread.
 
 use crate::{
-    actor::{FoldActor, FoldCounters},
+    actor::{AddTogether, FoldActor, FoldCounters},
     apply::{Request, apply},
     cluster::{CellAt, Cluster, Target, cells},
     context::Context,
@@ -10,6 +10,7 @@ use crate::{
     limits,
     mint::Minter,
     operation::{Operation, type_of},
+    together::{OpenAdditions, Sum, can_be_summed},
     value::{self, Page},
 };
 use kula_actor::{ActorRef, Reply};
@@ -32,6 +33,7 @@ use std::{
 pub struct Crdts {
     pub(crate) shared: Shared,
     pub(crate) folder: ActorRef<FoldActor>,
+    pub(crate) open: Arc<OpenAdditions>,
 }
 
 /// The parts that requests and folds share.
@@ -97,6 +99,26 @@ impl<'a> TimedCluster<'a> {
     }
 }
 
+impl Shared {
+    /// Carries out a request. Returns its outcome, and the counters whose turn it is to be folded.
+    pub async fn write(
+        &self,
+        request: &Request,
+        deadline: Mono,
+        wants_reports: bool,
+    ) -> (Result<WriteAnswer, CrdtError>, Vec<CellAt>) {
+        match apply(&TimedCluster { wants_reports, ..TimedCluster::new(self, deadline) }, request).await {
+            Ok(written) => (Ok(written.answer), written.to_fold),
+            Err(full @ CrdtError::TooManyAdditions { .. }) => {
+                // A full counter takes no addition that could start its fold, and the refusal does not say which one it is.
+                let counters = request.operation.added_cells().filter(|at| at.kind() == Some(EntryCell::Counter));
+                (Err(full), counters.cloned().collect())
+            }
+            Err(error) => (Err(error), Vec::new()),
+        }
+    }
+}
+
 impl Crdts {
     /// The table of this name. Fails unless it is typed.
     pub fn table(&self, keyspace: &str, table: &str) -> Result<Arc<Table>, CrdtError> {
@@ -124,21 +146,21 @@ impl Crdts {
     #[doc(hidden)]
     pub async fn carry_out(
         &self,
-        request: Request,
+        mut request: Request,
         deadline: Mono,
         wants_reports: bool,
     ) -> Result<WriteAnswer, CrdtError> {
-        let cluster = TimedCluster { wants_reports, ..TimedCluster::new(&self.shared, deadline) };
-        let written = apply(&cluster, &request).await;
-        let Request { target, operation, .. } = request;
-        if let Err(CrdtError::TooManyAdditions { .. }) = &written {
-            // A full counter takes no addition that could start its fold, and the refusal does not say which one it is.
-            let counters = operation.added_cells().filter(|at| at.kind() == Some(EntryCell::Counter));
-            self.fold(&target, counters.cloned().collect());
+        let alone = can_be_summed(&request).then(|| self.open.enter(&request));
+        if matches!(alone, Some(None)) {
+            let (reply, answer) = Reply::pair();
+            match self.folder.try_tell(AddTogether(Sum { request, deadline, replies: vec![reply] })) {
+                Ok(()) => return answer.await.unwrap_or_else(|_| Err(lost().into())),
+                Err(refused) => request = refused.message.0.request,
+            }
         }
-        let written = written?;
-        self.fold(&target, written.to_fold);
-        Ok(written.answer)
+        let (outcome, to_fold) = self.shared.write(&request, deadline, wants_reports).await;
+        self.fold(&request.target, to_fold);
+        outcome
     }
 
     /// Reads a page of a value.
@@ -248,7 +270,11 @@ impl Crdts {
 async fn ask<T: Send + 'static>(send: impl FnOnce(Reply<Result<T, CoordinatorError>>)) -> Result<T, CoordinatorError> {
     let (reply, answer) = Reply::pair();
     send(reply);
-    answer.await.unwrap_or(Err(CoordinatorError::Timeout { need: 1, acked: 0, replicas: Vec::new() }))
+    answer.await.unwrap_or_else(|_| Err(lost()))
+}
+
+fn lost() -> CoordinatorError {
+    CoordinatorError::Timeout { need: 1, acked: 0, replicas: Vec::new() }
 }
 
 impl Cluster for TimedCluster<'_> {

@@ -17,6 +17,7 @@ mod mint;
 mod operation;
 mod path;
 mod subtotal;
+mod together;
 mod value;
 mod watermark;
 

@@ -58,3 +58,14 @@ pub(crate) const SUBTOTAL_ENTRIES_MIN: usize = 2;
 pub(crate) const FORGOTTEN_SLOTS: usize = 1 << 22;
 /// Epochs in which an operation is tried. A node that returns needs two, and a third if a round overtakes it at once.
 pub const EPOCHS_OF_OPERATION_MAX: usize = 3;
+/// Additions to one row that a node writes by themselves at a time. A fold lasts some eight round trips, so each node adds
+/// about eight times as many entries to a hot counter.
+pub(crate) const ADDITIONS_ALONE_MAX: usize = 8;
+/// Slots in which those are counted: enough that the rows of an even load seldom share one.
+pub(crate) const OPEN_ADDITION_SLOTS: usize = 4_096;
+/// Time for which further additions are summed up before their write.
+pub(crate) const SUMMED_FOR: Duration = Duration::from_millis(1);
+/// Largest amount that is summed up with others. A larger one may be refused for the bound of 64 bits, and they with it.
+pub(crate) const SUMMED_AMOUNT_MAX: u64 = 1 << 32;
+/// Largest difference between the deadlines of additions that share a write.
+pub(crate) const DEADLINES_APART_MAX: Duration = Duration::from_millis(50);
