@@ -17,7 +17,7 @@ use kula_lattice::{Row, Tally, UnreadableEntry, entry::EntryCell};
 use kula_types::ColumnId;
 use kula_values::{
     Native, Type, ValueError, assemble,
-    key::{append_element_path, append_element_value, element_path},
+    key::{append_element_path, element_path},
     parts,
 };
 
@@ -118,18 +118,7 @@ pub fn value_of_slices<'a>(
     let mut cells = cells.peekable();
     match ty {
         _ if cells.peek().is_none() => Ok(None),
-        Type::Set(key) | Type::Map(key, _) => {
-            // All keys share one buffer.
-            let (mut keys, mut found) = (Vec::with_capacity(16 * FEW_ELEMENTS), Vec::with_capacity(FEW_ELEMENTS));
-            for (path, value) in cells {
-                let start = keys.len();
-                append_element_value(key, path, &mut keys)?;
-                found.push((start..keys.len(), value));
-            }
-            let each = if matches!(ty, Type::Map(..)) { 2 } else { 1 };
-            let parts = found.into_iter().flat_map(|(key, value)| [&keys[key], value].into_iter().take(each));
-            assemble(ty, parts.map(Some)).map(Some)
-        }
+        Type::Set(key) | Type::Map(key, _) => kula_values::assemble_by_paths(ty, key, cells).map(Some),
         Type::User(user) => {
             // Some drivers leave a field out, and do not make it null, if the value ends before it.
             let mut fields = vec![None; user.fields.len()];

@@ -144,6 +144,31 @@ pub fn assemble<V: AsRef<[u8]>>(ty: &Type, parts: impl IntoIterator<Item = Optio
     Ok(value)
 }
 
+/// As `assemble`, for a set or a map from the paths and values of its elements. Each key is decoded in its place.
+#[doc(hidden)]
+pub fn assemble_by_paths<'a>(
+    ty: &Type,
+    key: &Type,
+    elements: impl Iterator<Item = (&'a [u8], &'a [u8])>,
+) -> Result<Vec<u8>, ValueError> {
+    let (mut bytes, mut count, is_map) = (Vec::with_capacity(256), 0, matches!(ty, Type::Map(..)));
+    bytes.extend_from_slice(&[0; 4]);
+    for (path, value) in elements {
+        bytes.extend_from_slice(&[0; 4]);
+        let start = bytes.len();
+        crate::key::append_element_value(key, path, &mut bytes)?;
+        let of_key = length(ty, bytes.len() - start)?;
+        bytes[start - 4..start].copy_from_slice(&of_key.to_be_bytes());
+        if is_map {
+            bytes.extend_from_slice(&length(ty, value.len())?.to_be_bytes());
+            bytes.extend_from_slice(value);
+        }
+        count += 1;
+    }
+    bytes[..4].copy_from_slice(&length(ty, count)?.to_be_bytes());
+    Ok(bytes)
+}
+
 fn check_count(ty: &Type, count: usize, value: &[u8]) -> Result<(), ValueError> {
     let fits = match ty {
         Type::Native(_) | Type::Frozen(_) => false,
