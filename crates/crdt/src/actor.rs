@@ -112,7 +112,7 @@ impl Handler<AddTogether> for FoldActor {
         if self.sums.is_empty() {
             ctx.run_later(limits::SUMMED_FOR, |actor, ctx| actor.sums.take().for_each(|sum| actor.write(sum, ctx)));
         }
-        self.sums.add(addition).into_iter().for_each(|alone| self.write(alone, ctx));
+        self.sums.add(addition);
     }
 }
 

@@ -15,8 +15,8 @@ use crate::{
 };
 use kula_actor::{ActorRef, Reply};
 use kula_coordinator::{
-    Change, CoordinatorError, Coordinators, Delta, KeyRead, KeyWrite, ReadForm, RowSelection, RowsAnswer, RowsScan,
-    ScanPosition, WriteAnswer,
+    Applied, Change, CoordinatorError, Coordinators, Delta, KeyRead, KeyWrite, ReadForm, RowSelection, RowsAnswer,
+    RowsScan, ScanPosition, WriteAnswer,
 };
 use kula_kv::context::{good_keys, key_in_force};
 use kula_lattice::{Partition, entry::EntryCell};
@@ -146,16 +146,20 @@ impl Crdts {
     #[doc(hidden)]
     pub async fn carry_out(
         &self,
-        mut request: Request,
+        request: Request,
         deadline: Mono,
         wants_reports: bool,
     ) -> Result<WriteAnswer, CrdtError> {
         let alone = can_be_summed(&request).then(|| self.open.enter(&request));
         if matches!(alone, Some(None)) {
             let (reply, answer) = Reply::pair();
-            match self.folder.try_tell(AddTogether(Sum { request, deadline, replies: vec![reply] })) {
-                Ok(()) => return answer.await.unwrap_or_else(|_| Err(lost().into())),
-                Err(refused) => request = refused.message.0.request,
+            let sum = Sum { request: request.clone(), deadline, replies: vec![reply] };
+            if self.folder.try_tell(AddTogether(sum)).is_ok() {
+                match answer.await.unwrap_or_else(|_| Err(lost().into())) {
+                    // The sum has passed the bound of 64 bits, which this addition alone may not.
+                    Err(CrdtError::Overflow { applied: Applied::No }) => {}
+                    outcome => return outcome,
+                }
             }
         }
         let (outcome, to_fold) = self.shared.write(&request, deadline, wants_reports).await;

@@ -65,7 +65,7 @@ pub(crate) const ADDITIONS_ALONE_MAX: usize = 8;
 pub(crate) const OPEN_ADDITION_SLOTS: usize = 4_096;
 /// Time for which further additions are summed up before their write.
 pub(crate) const SUMMED_FOR: Duration = Duration::from_millis(1);
-/// Largest amount that is summed up with others. A larger one may be refused for the bound of 64 bits, and they with it.
+/// Largest amount that is summed up with others. The sum of all open additions thus fits 64 bits.
 pub(crate) const SUMMED_AMOUNT_MAX: u64 = 1 << 32;
 /// Largest difference between the deadlines of additions that share a write.
 pub(crate) const DEADLINES_APART_MAX: Duration = Duration::from_millis(50);

@@ -40,6 +40,8 @@ struct SumId {
     key: PartitionKey,
     counters: Vec<CellAt>,
     level: Consistency,
+    /// The period of `DEADLINES_APART_MAX` in which the deadlines lie, because one request's timeout must not end another.
+    period: u128,
 }
 
 /// One write for several requests.
@@ -92,21 +94,18 @@ impl Sums {
         self.0.is_empty()
     }
 
-    /// Adds requests to the sum of those with the same counters and level. Returns them if their deadline is far from the
-    /// sum's, because one request's timeout must not end another.
-    pub fn add(&mut self, new: Sum) -> Option<Sum> {
+    /// Adds requests to the sum of those with the same counters and level, and about the same deadline.
+    pub fn add(&mut self, new: Sum) {
         let Request { target, operation, level, .. } = &new.request;
         let (table, key, counters) = (target.table.id, target.key.clone(), operation.added_cells().cloned().collect());
-        let sum = match self.0.entry(SumId { table, key, counters, level: *level }) {
+        let period = new.deadline.since(Mono::from_millis(0)).as_millis() / DEADLINES_APART_MAX.as_millis();
+        let sum = match self.0.entry(SumId { table, key, counters, level: *level, period }) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(vacant) => {
                 vacant.insert(new);
-                return None;
+                return;
             }
         };
-        if sum.deadline.since(new.deadline).max(new.deadline.since(sum.deadline)) > DEADLINES_APART_MAX {
-            return Some(new);
-        }
         for (effect, added) in sum.request.operation.additions.values_mut().zip(operation.additions.values()) {
             if let (Effect::Add(sum), Effect::Add(amount)) = (effect, added) {
                 // A node has too few open requests for the sum of their small amounts to overflow.
@@ -115,7 +114,6 @@ impl Sums {
         }
         sum.deadline = sum.deadline.min(new.deadline);
         sum.replies.extend(new.replies);
-        None
     }
 
     pub fn take(&mut self) -> impl Iterator<Item = Sum> + use<> {
@@ -132,4 +130,56 @@ pub(crate) fn answer(replies: Vec<AnswerReply>, outcome: &Result<WriteAnswer, Cr
         ..*answer
     };
     replies.into_iter().for_each(|reply| reply.send(outcome.as_ref().map(copy).map_err(Clone::clone)));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Operation, Target};
+    use kula_schema::{Table, TableKind};
+    use serde_json::json;
+    use std::sync::Arc;
+
+    fn addition(key: &[u8], amount: i64) -> Request {
+        let table = Arc::new(Table::unnamed(TableId([7; 16]), TableKind::Counter));
+        let operation = Operation::parse(&table, &json!({"add": amount})).unwrap();
+        let target = Target { table, key: PartitionKey::copy_from(key) };
+        Request { target, operation, context: None, op_id: None, level: Consistency::Quorum }
+    }
+
+    #[test]
+    fn only_additions_with_the_same_counter_level_and_deadline_share_a_write() {
+        let mut sums = Sums::default();
+        let additions = [
+            (addition(b"a", 5), 1_010),
+            (addition(b"a", 100), 5_000),
+            (addition(b"a", -2), 1_000),
+            (addition(b"b", 7), 1_000),
+            (Request { level: Consistency::All, ..addition(b"a", 11) }, 1_000),
+            (addition(b"a", 100), 5_000),
+        ];
+        for (request, millis) in additions {
+            sums.add(Sum { request, deadline: Mono::from_millis(millis), replies: vec![Reply::ignored()] });
+        }
+        let shown = |Sum { request, deadline, replies }| {
+            let [Effect::Add(amount)] = Vec::from_iter(request.operation.additions.into_values())[..] else { panic!() };
+            (amount, replies.len(), deadline == Mono::from_millis(1_000))
+        };
+        let mut written = Vec::from_iter(sums.take().map(shown));
+        written.sort_unstable();
+        assert_eq!(written, [(3, 2, true), (7, 1, true), (11, 1, true), (200, 2, false)]);
+    }
+
+    #[test]
+    fn few_additions_to_a_row_are_open_by_themselves() {
+        let (open, hot) = (OpenAdditions::new(), addition(b"a", 1));
+        let mut alone = Vec::from_iter(std::iter::from_fn(|| open.enter(&hot)));
+        assert_eq!(alone.len(), ADDITIONS_ALONE_MAX);
+        assert!(open.enter(&addition(b"b", 1)).is_some());
+        alone.pop();
+        assert!(open.enter(&hot).is_some());
+        let op_id = Some(hot.operation.id(&hot.target.table, b"key"));
+        assert!(can_be_summed(&hot) && !can_be_summed(&addition(b"a", 1 << 40)));
+        assert!(!can_be_summed(&Request { op_id, ..hot }));
+    }
 }

@@ -178,6 +178,23 @@ fn commands_and_both_clients_know_the_types_and_an_export_is_imported_again() {
     assert_eq!(run(&node, &["get", "large", "-t", "t.set"]), "[]\n");
 }
 
+// Promise: P6
+#[test]
+fn additions_to_a_hot_counter_share_writes_and_count_once_each() {
+    let sandbox = Sandbox::new("types_hot");
+    let node = with_tables(&sandbox);
+    let (writers, turns) = (96, 10);
+    thread::scope(|scope| {
+        for amount in 1..=writers {
+            let client: &Client = &node;
+            let key = if amount % 4 == 0 { "counter/other" } else { "counter/hot" };
+            scope.spawn(move || (0..turns).for_each(|_| change(client, key, json!({"add": amount}))));
+        }
+    });
+    let sum = |is_other| json!(turns * (1..=writers).filter(|it| (it % 4 == 0) == is_other).sum::<i64>());
+    assert_eq!([value(&node, "counter/hot"), value(&node, "counter/other")], [sum(false), sum(true)]);
+}
+
 /// Adds 1 to a counter 10,000 times (300 below `Level::All`) through all nodes in turn, each time until it is acknowledged.
 /// `meanwhile` gets a function that waits until a percentage of the additions is made, and allows a quarter of them more, so
 /// that additions are under way during each fault. The last tenth is made after `meanwhile` has returned.
