@@ -61,7 +61,8 @@ mod tests {
                     ReplicaAnswer::Served(Response::Range(RangePage { rows: Vec::new(), resume, rest: None }))
                 }
                 ReplicaOp::Read(read @ ReplicaRead { slices: Some(slices), .. }) => {
-                    let first = ReplicaRead { slice: slices.as_slice()[0].clone(), slices: None, ..read.clone() };
+                    let slice = slices.as_slice()[0].clone();
+                    let first = ReplicaRead::new(read.table, read.key.clone(), slice, read.wanted.clone(), read.now);
                     crate::fixture::answered(owner.serve(fence, &ReplicaOp::Read(first)))
                 }
                 other => crate::fixture::answered(owner.serve(fence, other)),

@@ -450,6 +450,7 @@ impl Coordinator {
             from: ScanPosition::From(Token::MIN),
             through: Token::MAX,
             is_of_own_copy: false,
+            columns: None,
             cancellation: Default::default(),
             rows_max: 100,
             rows_of_partition_max: 100,

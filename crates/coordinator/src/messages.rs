@@ -394,6 +394,8 @@ pub struct RowsScan {
     pub tombstones: Tombstones,
     /// Whether this node's data is listed as it is, leftovers included. The level then holds only for wide partitions.
     pub is_of_own_copy: bool,
+    /// As in `KeyRead`, for the rows of wide partitions.
+    pub columns: Option<kula_lattice::Columns>,
     pub cancellation: crate::Cancellation,
     pub reply: Reply<Result<Counted<ScanRowsAnswer>, CoordinatorError>>,
 }
@@ -418,6 +420,7 @@ impl RowsScan {
             bytes_max: usize::MAX,
             has_statics: false,
             is_of_own_copy: false,
+            columns: None,
             cancellation: Default::default(),
             consistency,
             deadline,

@@ -153,7 +153,7 @@ impl Condition {
         let value_error = |error| Refusal::from(Reason::Value { name: self.name.to_string(), error });
         let part = |part: Result<kula_values::Part, ValueError>| match part.map_err(value_error)?.value {
             Some(part) => Ok(value.slice_ref(part)),
-            None => Err(Reason::rule(&*self.name, "are parts of the key and cannot be null").into()),
+            None => Err(Reason::rule(&*self.name, "are parts of the key and cannot be null or left out").into()),
         };
         parts(ty, value).map_err(value_error)?.map(part).collect()
     }

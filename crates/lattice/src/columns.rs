@@ -107,11 +107,18 @@ impl EncodedRows {
 /// As `Row::narrow`, for a plain row in a buffer. None if it stays whole. The other cells are never decoded.
 fn narrowed_row(buffer: &Bytes, row: &[u8], columns: &Columns) -> Option<Row> {
     let mut cursor = RowCursor::open(row)?;
-    let (mut needed, mut count, mut whole_bytes) = (SmallVec::<[CellRef<'_>; 8]>::new(), 0, 0);
+    let (mut needed, count, mut whole_bytes) = (SmallVec::<[CellRef<'_>; 8]>::new(), cursor.cells_left(), 0);
+    let (mut ranges, is_by_name) = (&columns.named().ranges[..], columns.named().since.is_none());
     for cell in cursor.by_ref() {
-        (count, whole_bytes) = (count + 1, whole_bytes + cell.whole_bytes());
-        if columns.needs_encoded(&cell) {
-            needed.push(cell);
+        whole_bytes += cell.whole_bytes();
+        while ranges.first().is_some_and(|range| range.is_before(cell.column, cell.path)) {
+            ranges = &ranges[1..];
+        }
+        match ranges.first() {
+            None if is_by_name && columns.narrows(whole_bytes, count - needed.len()) => break,
+            Some(next) if is_by_name && next.first.column != cell.column => {}
+            _ if columns.needs_encoded(&cell) => needed.push(cell),
+            _ => {}
         }
     }
     columns.narrows(whole_bytes, count - needed.len()).then_some(())?;

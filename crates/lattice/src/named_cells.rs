@@ -71,6 +71,8 @@ impl NamedCells {
 
 impl From<NamedCells> for Columns {
     fn from(mut named: NamedCells) -> Columns {
+        // A slice with reversed bounds names nothing, and would break the order of the ranges' ends.
+        named.ranges.retain(|range| !range.is_before(range.first.column, &range.first.path));
         named.ranges.sort_unstable_by(|one, other| one.first.cmp(&other.first));
         named.ranges.dedup_by(|next, last| {
             let overlaps = !last.is_before(next.first.column, &next.first.path);
@@ -166,5 +168,28 @@ impl Columns {
     #[doc(hidden)]
     pub fn needs_floor(&self, column: ColumnId, floor: Key) -> bool {
         self.contains(column) || self.is_recent(Some(floor.ts()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::{collection::vec, option, prelude::*};
+
+    proptest! {
+        #![proptest_config(kula_testkit::property())]
+
+        #[test]
+        fn a_cell_is_named_if_any_range_has_it(ranges in vec((0..3_u64, 0..8_u8, option::of(0..8_u8)), 0..6)) {
+            let range = |&(column, first, last): &(u64, u8, Option<u8>)| CellRange {
+                first: CellId::element(ColumnId(column), vec![first].into()),
+                last_path: last.map(|last| vec![last].into()),
+            };
+            let columns = Columns::from(NamedCells::new(ranges.iter().map(range).collect()));
+            for (column, path) in (0..3).flat_map(|column| (0..8).map(move |path| (column, path))) {
+                let has = |&(of, first, last): &(_, _, Option<u8>)| of == column && (first..=last.unwrap_or(8)).contains(&path);
+                prop_assert_eq!(columns.names(ColumnId(column), &[path]), ranges.iter().any(has));
+            }
+        }
     }
 }

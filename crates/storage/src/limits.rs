@@ -65,6 +65,10 @@ pub const SLICE_ROWS_MAX: usize = 10_000;
 pub(crate) fn steps_of_page(limit: kula_lattice::SliceLimit) -> usize {
     limit.rows.saturating_mul(8).max(64)
 }
+/// Whether a row of so many cells makes its partition wide by itself. A scan then reads only the cells that it names.
+pub(crate) fn cells_are_wide(cells: usize, wide_bytes: usize) -> bool {
+    cells.saturating_mul(size_of::<(kula_lattice::CellId, kula_lattice::Cell)>()) > wide_bytes
+}
 /// Size of a block from which reads of a part of it get an outline. Smaller rows stay encoded, which is cheap.
 pub(crate) const OUTLINED_BLOCK_BYTES: usize = if cfg!(test) { 128 } else { 16 << 10 };
 /// Size of the pieces of a row in an outline. A row with more than so many pieces gets longer ones.

@@ -181,3 +181,29 @@ fn a_query_whose_rows_do_not_fit_the_memory_together_reads_them_one_by_one() {
                 UPDATE a.t SET tag = 8 WHERE k = 1 AND c = 5 IF tag = 7; APPLY BATCH";
     assert!(cql.rows(both).unwrap()[0][0].eq_ignore_ascii_case("true"));
 }
+
+#[test]
+fn a_scan_shows_rows_of_many_cells_among_small_ones() {
+    let sandboxes = Sandboxes::new("large_rows_scanned", 1);
+    let cluster = Cluster::start_with(&sandboxes, ROOMY);
+    cluster.node(1).make_table("a", "other", "lww");
+    let cql = sandboxes.cql(1, Config::default());
+    cql.query("CREATE TABLE a.t (k int, c int, s set<int> STATIC, v int, m set<int>, PRIMARY KEY (k, c))").unwrap();
+    let elements = Vec::from_iter((0..5_000).map(|it| it.to_string())).join(", ");
+    (0..6).for_each(|k| drop(cql.query(&format!("UPDATE a.t SET v = {k} WHERE k = {k} AND c = 0")).unwrap()));
+    for (column, row) in [("m", "k = 1 AND c = 0"), ("s", "k = 2"), ("m", "k = 6 AND c = 0"), ("s", "k = 7")] {
+        cql.query(&format!("UPDATE a.t SET {column} = {column} + {{{elements}}} WHERE {row}")).unwrap();
+    }
+    for place in ["memtable", "disk"] {
+        let sorted = |columns: &str| {
+            let mut rows = cql.rows(&format!("SELECT k, {columns} FROM a.t")).unwrap();
+            rows.sort();
+            Vec::from_iter(rows.into_iter().map(|row| row[1].clone())).join(" ")
+        };
+        assert_eq!(sorted("v"), "0 1 2 3 4 5 null null", "{place}");
+        assert_eq!(sorted("m[4999]"), "null 4999 null null null null 4999 null", "{place}");
+        assert_eq!(sorted("m[7], m[9..2]"), "null 7 null null null null 7 null", "{place}");
+        assert_eq!(sorted("collection_count(s)"), "null null 5000 null null null null 5000", "{place}");
+        run_task(cluster.node(1), "flush");
+    }
+}

@@ -17,7 +17,7 @@ use kula_types::Timestamp;
 
 impl Narrowing {
     /// The narrowing that all members understand; None if the rows are read whole.
-    pub(super) fn of(turn: &Turn<'_, '_>, plan: &Plan, mut columns: Columns, has_statics: bool) -> Option<Narrowing> {
+    pub(crate) fn of(turn: &Turn<'_, '_>, plan: &Plan, mut columns: Columns, has_statics: bool) -> Option<Narrowing> {
         if !turn.view.ring.reads_parts() && !columns.are_whole_columns() {
             columns = Columns::above(columns.ids().to_vec(), columns.whole_bytes_max());
         }

@@ -60,7 +60,7 @@ impl RowsReading {
             turn.effects.push(Effect::AnswerRows { timing: times.timing(turn.view.now), reply, answer });
             None
         });
-        RowsReading { times, options, gathered, narrowing, served: Served::default(), then }.ask(turn, plan)
+        RowsReading::ask_for(turn, plan, gathered, narrowing, times, options, then)
     }
 
     /// Reads rows for another request.
@@ -68,11 +68,12 @@ impl RowsReading {
         turn: &mut Turn<'_, '_>,
         plan: Plan,
         gathered: Gathered,
+        narrowing: Option<Narrowing>,
         times: Times,
         options: RowsOptions,
         then: Continuation,
     ) -> Option<Pending> {
-        RowsReading { times, options, gathered, narrowing: None, served: Served::default(), then }.ask(turn, plan)
+        RowsReading { times, options, gathered, narrowing, served: Served::default(), then }.ask(turn, plan)
     }
 
     /// Asks for the next page, or answers if there is none.

@@ -111,6 +111,7 @@ impl World {
             from,
             through: Token::MAX,
             is_of_own_copy: false,
+            columns: None,
             cancellation: Default::default(),
             rows_max,
             rows_of_partition_max: usize::MAX,

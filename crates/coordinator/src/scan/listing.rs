@@ -42,6 +42,7 @@ pub(super) struct Rows {
     pub bytes_left: usize,
     pub rows_of_partition_max: usize,
     pub has_statics: bool,
+    pub columns: Option<kula_lattice::Columns>,
     pub entries: Vec<ScanEntry>,
     /// The position within the last partition, if the page ends before that partition does.
     pub within: Option<ScanPosition>,

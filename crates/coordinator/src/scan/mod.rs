@@ -38,7 +38,7 @@ use crate::{
     limits,
     messages::{Counted, IndexSearch, KeysScan, RowsAnswer, RowsScan, ScanPosition},
     plan::{Plan, check_read, passes},
-    read::{EntryRead, Found, Purpose, Reading, RowsOptions},
+    read::{EntryRead, Found, Narrowing, Purpose, Reading, RowsOptions},
     rows::RowsReading,
     seal_mutant::SealMutant,
     shortfall::Shortfall,
@@ -132,6 +132,7 @@ impl Scanning {
             bytes_left: bytes_max.clamp(1, limits::ROWS_ANSWER_BYTES_MAX),
             rows_of_partition_max: rows_of_partition_max.max(1),
             has_statics,
+            columns: scan.columns,
             entries: Vec::new(),
             within: None,
             tombstones: scan.tombstones,
@@ -369,13 +370,16 @@ impl Scanning {
             Listing::Rows(rows) => {
                 let gathered = rows.gathering(from).until(self.cancellation.clone());
                 let id = DecoratedKey::new(plan.token, plan.key.clone());
+                // A scan that repairs promises equal owners, in all columns.
+                let columns = rows.columns.clone().filter(|_| !self.repairs);
+                let narrowing = columns.and_then(|columns| Narrowing::of(turn, &plan, columns, rows.has_statics));
                 let options =
                     RowsOptions { visible_at, read_repair, is_of_scan: true, takes_turns: false, wants_reports: false };
                 let then = Box::new(move |turn: &mut Turn<'_, '_>, read, attempt| match read {
                     Ok(answer) => Box::new(Scanning { attempt, ..*self }).rows_apart(turn, id, answer),
                     Err(error) => self.fail(turn, error),
                 });
-                RowsReading::ask_for(turn, plan, gathered, times, options, then)
+                RowsReading::ask_for(turn, plan, gathered, narrowing, times, options, then)
             }
         }
     }

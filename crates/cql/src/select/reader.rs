@@ -77,6 +77,16 @@ pub trait Reader {
     fn scan_rows(&self, table: &Arc<Table>, scan: RowScan)
     -> impl Future<Output = Result<ScanRowsAnswer, Self::Error>>;
 
+    /// As `scan_rows`, whose rows may lack all but these columns.
+    fn scan_columns(
+        &self,
+        table: &Arc<Table>,
+        scan: RowScan,
+        _columns: Option<&kula_lattice::Columns>,
+    ) -> impl Future<Output = Result<ScanRowsAnswer, Self::Error>> {
+        self.scan_rows(table, scan)
+    }
+
     /// Whether other nodes may stand in for the replicas of a table's partition. They keep no indexes.
     fn has_fallbacks(&self, _table: &definitions::Table) -> bool {
         false

@@ -168,7 +168,8 @@ impl<'a, R: Reader> Rows<'a, R> {
         match &self.origin {
             Origin::Stored(table) => {
                 let rows_max = if table.clustering.is_empty() { usize::MAX } else { scan.rows_of_partition_max };
-                let answer = self.reader.scan_rows(table, scan).await.map_err(SelectError::Read)?;
+                let answer =
+                    self.reader.scan_columns(table, scan, self.needed.as_deref()).await.map_err(SelectError::Read)?;
                 let piece = |entry: kula_coordinator::ScanEntry| {
                     let rest = match &answer.next {
                         Some(ScanPosition::Within { key, from }) if *key == entry.key => Some(from.clone()),

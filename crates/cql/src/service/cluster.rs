@@ -194,6 +194,7 @@ impl<'a> Cluster<'a> {
         &self,
         table: &Arc<Table>,
         scan: RowScan,
+        columns: Option<&kula_lattice::Columns>,
         is_of_own_copy: bool,
     ) -> Result<ScanRowsAnswer, ErrorMessage> {
         let RowScan { from, through, rows_max, rows_of_partition_max, bytes_max, has_statics } = scan;
@@ -202,7 +203,7 @@ impl<'a> Cluster<'a> {
             (scan.rows_max, scan.rows_of_partition_max) = (rows_max, rows_of_partition_max);
             (scan.bytes_max, scan.has_statics) = (bytes_max, has_statics);
             (scan.tombstones, scan.is_of_own_copy) = (self.tombstones(), is_of_own_copy);
-            scan.cancellation = self.cancellation();
+            (scan.columns, scan.cancellation) = (columns.cloned(), self.cancellation());
             self.coordinators().list_rows(scan);
         };
         let _turn = self.turn_to_scan().await?;
@@ -376,7 +377,16 @@ impl Reader for Cluster<'_> {
     }
 
     async fn scan_rows(&self, table: &Arc<Table>, scan: RowScan) -> Result<ScanRowsAnswer, ErrorMessage> {
-        self.list_rows(table, scan, false).await
+        self.scan_columns(table, scan, None).await
+    }
+
+    async fn scan_columns(
+        &self,
+        table: &Arc<Table>,
+        scan: RowScan,
+        columns: Option<&kula_lattice::Columns>,
+    ) -> Result<ScanRowsAnswer, ErrorMessage> {
+        self.list_rows(table, scan, columns, false).await
     }
 
     fn has_fallbacks(&self, table: &definitions::Table) -> bool {

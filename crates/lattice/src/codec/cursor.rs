@@ -116,6 +116,12 @@ impl<'a> RowCursor<'a> {
         Context { last: self.reader.last, column: self.column }
     }
 
+    /// The number of cells from the next one on.
+    #[inline]
+    pub fn cells_left(&self) -> usize {
+        self.cells_left
+    }
+
     /// The number of bytes from the next cell on.
     #[inline]
     pub(super) fn unread(&self) -> usize {

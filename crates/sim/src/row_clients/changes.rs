@@ -20,7 +20,7 @@ const NARROW_PARTITIONS: usize = 6;
 const NARROW_ROWS: usize = 3;
 const COLUMNS: [ColumnId; 2] = [ColumnId(1), ColumnId(2)];
 const COLLECTION: ColumnId = ColumnId(9);
-const ELEMENTS: [&str; 2] = ["a", "b"];
+pub(super) const ELEMENTS: [&str; 2] = ["a", "b"];
 pub const REGULAR_NAMES: [&str; 3] = ["first", "second", "map"];
 pub const STATIC_NAMES: [&str; 3] = ["static_first", "static_second", "static_map"];
 

@@ -180,7 +180,7 @@ impl KnownState<'_> {
         }
         for (register, value) in at.shown(least, self.latest) {
             let is_shown = shown.iter().any(|(other, _)| *other == register);
-            let is_wanted = columns.zip(register).is_none_or(|(columns, id)| columns.contains(id.column));
+            let is_wanted = columns.zip(register).is_none_or(|(columns, id)| columns.names(id.column, &id.path));
             if is_wanted
                 && !is_shown
                 && !self.sent.iter().any(|sent| self.may_hide(&sent.delta, at, (register, value.key), shown))

@@ -1,10 +1,14 @@
 //! The options of a page: only some columns, as CQL asks for, and a witness, as the change feed does.
 
-use super::{EVENTS, Request, changes::value_of, table};
+use super::{
+    EVENTS, Request,
+    changes::{ELEMENTS, value_of},
+    table,
+};
 use crate::world::World;
 use kula_clock::Random;
 use kula_coordinator::{ReplicaOutcome, RowsAnswer};
-use kula_lattice::Columns;
+use kula_lattice::{CellId, CellRange, Columns, NamedCells};
 use kula_replica::ReplicaError;
 use kula_types::NodeId;
 
@@ -20,7 +24,16 @@ impl PageOptions {
     pub fn drawn(world: &World, request: Request, random: &mut Random) -> PageOptions {
         let ids = table(world, EVENTS).columns.iter().map(|column| column.id).filter(|_| random.percent(60)).collect();
         // Rows count as large from a few values on, so one page has both whole and narrowed ones.
-        let columns = Columns::above(ids, random.below(3) * value_of(0).len());
+        let mut columns = Columns::above(ids, random.below(3) * value_of(0).len());
+        if random.percent(50) {
+            let mut named = NamedCells { other_cells_max: random.below(4), ..columns.named().clone() };
+            let of_table = table(world, EVENTS);
+            for column in of_table.columns.iter().filter(|column| !columns.contains(column.id)) {
+                let element = ELEMENTS[random.below(ELEMENTS.len())].into();
+                named.ranges.push(CellRange::cell(CellId::element(column.id, element)));
+            }
+            columns = named.into();
+        }
         let members = world.machines[request.machine].process.as_ref().map(|process| &process.ring.nodes);
         let witness = members.filter(|it| !it.is_empty()).map(|members| members[random.below(members.len())].id);
         let choice = random.below(4);

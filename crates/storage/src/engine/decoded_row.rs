@@ -197,6 +197,10 @@ impl DecodedRow {
         self.bounded.is_empty().then_some(&self.last.cells)
     }
 
+    pub fn cell_count(&self) -> usize {
+        self.weight.cells
+    }
+
     pub fn has_dots(&self) -> bool {
         self.weight.cells_with_dots > 0
     }

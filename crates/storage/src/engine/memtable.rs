@@ -16,7 +16,7 @@ use super::{
     token_map::TokenMap,
     wide_rows::WideRows,
 };
-use crate::limits::{FEW_ROWS_MAX, PINNED_RATIO_MAX, SIZE_NOTED_FROM, SLICE_ROWS_MAX, steps_of_page};
+use crate::limits::{FEW_ROWS_MAX, PINNED_RATIO_MAX, SIZE_NOTED_FROM, SLICE_ROWS_MAX, cells_are_wide, steps_of_page};
 use bytes::Bytes;
 use kula_disk::log::Position;
 use kula_fault::{Mutant, planted};
@@ -150,7 +150,7 @@ impl Memtable {
         self.entries(table, from).map(|(key, entry)| (key, entry.partition(&Slice::all(), None)))
     }
 
-    /// As `scan`, but a partition of many rows that take more than `wide_bytes` is not copied, and is None.
+    /// As `scan`, but a partition of many rows, cells or range deletes that take more than `wide_bytes` is not copied, and is None.
     pub fn scan_narrow(
         &self,
         table: TableId,
@@ -160,8 +160,8 @@ impl Memtable {
     ) -> impl Iterator<Item = (DecoratedKey, Option<Partition>)> {
         let limit = SliceLimit { bytes: wide_bytes, ..SliceLimit::NONE };
         self.entries(table, from).take_while(move |(key, _)| key.token <= through).map(move |(key, entry)| {
-            let covers = entry.covered(&Slice::all(), limit);
-            (key, covers.is_all().then(|| entry.partition(&covers, None)))
+            let is_narrow = !entry.is_wide(wide_bytes) && entry.covered(&Slice::all(), limit).is_all();
+            (key, is_narrow.then(|| entry.partition(&Slice::all(), None)))
         })
     }
 
@@ -276,6 +276,19 @@ impl Entry {
         }
         total.after += self.rows.heap_bytes();
         total
+    }
+
+    /// Whether the sizes that are kept with the partition show it to be wide.
+    fn is_wide(&self, wide_bytes: usize) -> bool {
+        let has_many_cells = |row: &DecodedRow| cells_are_wide(row.cell_count(), wide_bytes);
+        let is_head_wide =
+            |head: &Head| head.ranges.heap_bytes() > wide_bytes || head.statics.as_deref().is_some_and(has_many_cells);
+        self.head.as_deref().is_some_and(is_head_wide)
+            || match &self.rows {
+                Rows::None => false,
+                Rows::One(row) => row.decoded().is_some_and(|(_, row)| has_many_cells(row)),
+                Rows::Many(rows) => rows.count() > 1 && rows.heap_bytes() > wide_bytes,
+            }
     }
 
     /// The part of the slice that a page covers. Range deletes have a bound of their own: there may be no row among them.

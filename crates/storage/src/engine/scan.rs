@@ -167,7 +167,7 @@ impl<'a> Scan<'a> {
             let mut pieces = sstable.scan(from.clone(), limits.clone()).in_pieces_within(heap_bytes_max);
             let partitions = iter::from_fn(move || {
                 let piece = pieces.next()?.map_err(failed);
-                let is_wide = wide_bytes < piece_bytes && pieces.is_within_partition();
+                let is_wide = wide_bytes < piece_bytes && pieces.is_incomplete();
                 Some(piece.map(|(key, piece)| (key, (!is_wide).then_some(piece))))
             });
             match owned.and_then(|owned| owned.of(sstable.meta())).cloned() {

@@ -389,6 +389,23 @@ impl Reader for Store {
         Ok(ScanRowsAnswer { entries, visible_at: self.now, next, timing: Timing::default() })
     }
 
+    async fn scan_columns(
+        &self,
+        table: &Arc<Table>,
+        scan: RowScan,
+        columns: Option<&kula_lattice::Columns>,
+    ) -> Result<ScanRowsAnswer, Infallible> {
+        let mut answer = self.scan_rows(table, scan).await?;
+        // Decoded partitions stand for the wide ones, which alone are narrowed.
+        let wide = answer.entries.iter_mut().filter(|entry| entry.partition.rows.encoded().is_none());
+        for (entry, columns) in wide.zip(columns.iter().cycle()) {
+            let mut narrowed = entry.partition.clone();
+            narrowed.narrow(&kula_lattice::NamedCells { whole_bytes_max: 0, ..columns.named().clone() }.into());
+            narrowed.without_traces(self.now, true).into_iter().for_each(|narrowed| entry.partition = narrowed);
+        }
+        Ok(answer)
+    }
+
     fn has_format_6(&self) -> bool {
         self.fingerprints_max.is_some()
     }

@@ -9,7 +9,7 @@ use crate::{
     limits::{ADDITIONS_BETWEEN_COUNTS, COUNTED_CELLS_MAX},
 };
 use kula_lattice::{CellId, Dots, Join, Mutation, Partition, Slice, SliceLimit, limits::ENTRIES_MAX};
-use kula_types::{ClusteringKey, DecoratedKey, Map, PartitionKey, TableId, Token};
+use kula_types::{ClusteringKey, DecoratedKey, Key, Map, PartitionKey, TableId, Token};
 
 /// The last counts of cells with many entries, by the token of their partition.
 #[derive(Default)]
@@ -31,6 +31,8 @@ struct Count {
     refusal: Option<Siblings>,
     /// The number of further additions for which the count holds.
     left: usize,
+    /// The floor of the table's last truncate. Another one removes the entries without a write.
+    floor: Option<Key>,
 }
 
 /// One cell of a write.
@@ -115,7 +117,8 @@ impl Shard {
         let mut counted = self.counted.borrow_mut();
         let count = counted.by_token.get_mut(&write.token)?.get_mut(&cell.place(write))?;
         // Any other write uses the count up, because it may bring the cell nearer to its bounds.
-        count.left = if is_addition(cell.dots) { count.left.saturating_sub(1) } else { 0 };
+        let holds = is_addition(cell.dots) && count.floor == self.settings.floor(write.table);
+        count.left = if holds { count.left.saturating_sub(1) } else { 0 };
         (count.left > 0).then_some(count.refusal)
     }
 
@@ -155,7 +158,8 @@ impl Shard {
             Some(_) => 0,
         };
         if is_addition(cell.dots) && left > 0 {
-            self.counted.borrow_mut().remember(write.token, cell.place(write), Count { refusal, left });
+            let count = Count { refusal, left, floor: self.settings.floor(write.table) };
+            self.counted.borrow_mut().remember(write.token, cell.place(write), count);
         }
         refusal
     }

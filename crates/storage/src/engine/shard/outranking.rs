@@ -52,7 +52,7 @@ impl<'a> AffectedRows<'a> {
     }
 }
 
-/// The terms of a read for a write at `date`, which no earlier value or tombstone can hide.
+/// The terms of the read before a write at `date`. It leaves out older values and tombstones, which cannot hide the write.
 fn since(date: Timestamp) -> BlockTerms {
     BlockTerms::of_columns(Some(NamedCells { since: Some(date), ..NamedCells::new(Vec::new()) }.into()))
 }

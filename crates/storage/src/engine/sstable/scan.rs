@@ -6,13 +6,18 @@ use super::{
     component::ReadAhead,
     error::{DamageKind, SstableError},
     large::BlockTerms,
+    limits::BLOCK_BYTES_ZSTD,
     meter::BlockShare,
     position::{put_partition, put_row, scan_start},
     reader::{Sstable, copy_rows, read_header},
     walk::Walk,
 };
+use crate::limits::cells_are_wide;
 use bytes::Bytes;
-use kula_lattice::{Join, Partition, RowsBuilder};
+use kula_lattice::{
+    Join, Partition, RowsBuilder,
+    codec::{RowCursor, RowIndex},
+};
 use kula_types::{DecoratedKey, PartitionKey, Token};
 use std::{mem, ops::Bound};
 
@@ -50,6 +55,8 @@ pub struct Scan<'a> {
     share: BlockShare,
     /// The partition that may go on in the next segment.
     open: Option<Open>,
+    /// Whether the last piece lacks its segment, which has a row of too many cells for `piece_heap_bytes`.
+    has_left_out: bool,
 }
 
 /// The first partition of a scan, before its rows are read.
@@ -104,12 +111,14 @@ impl Sstable {
             ahead,
             share: BlockShare::default(),
             open: None,
+            has_left_out: false,
         }
     }
 }
 
 impl<'a> Scan<'a> {
-    /// Ends a piece also at the first block after which its rows take this much memory.
+    /// Ends a piece also at the first block after which its rows take this much memory. A row whose cells alone would do that
+    /// is not decoded, and its partition stays incomplete.
     pub(in crate::engine) fn in_pieces_within(self, piece_heap_bytes: usize) -> Self {
         Scan { piece_heap_bytes, ..self }
     }
@@ -117,6 +126,11 @@ impl<'a> Scan<'a> {
     /// Whether the last piece that was returned is followed by more of its partition.
     pub fn is_within_partition(&self) -> bool {
         self.open.is_some()
+    }
+
+    /// Whether the last piece that was returned is less than its partition.
+    pub(in crate::engine) fn is_incomplete(&self) -> bool {
+        self.is_within_partition() || self.has_left_out
     }
 
     /// The first partition, unless it lies past `through`. Its size is counted up to `enough_bytes`. Reads at most two data
@@ -199,6 +213,11 @@ impl<'a> Scan<'a> {
             None if !segment.start => return Err(damaged(DamageKind::Order)),
             None => Open::new(DecoratedKey::new(segment.token, PartitionKey::copy_from(segment.key))),
         };
+        self.has_left_out = has_wide_row(block, &segment, self.piece_heap_bytes);
+        if self.has_left_out {
+            self.open = segment.continues.then(|| Open::new(open.key.clone()));
+            return Ok(Some((open.key, Partition::default())));
+        }
         open.partition.join(read_header(block, &segment).map_err(damaged)?);
         open.bytes = open.bytes.saturating_add(segment.bytes);
         self.share.count(segment.bytes);
@@ -226,6 +245,21 @@ impl Iterator for Scan<'_> {
             (self.state, self.open) = (ScanState::After, None);
         }
         step.transpose()
+    }
+}
+
+/// Whether the static row or the last row, which alone can be large, makes the partition wide. Damage is left to the decoder.
+fn has_wide_row(block: &Bytes, segment: &Segment, wide_bytes: usize) -> bool {
+    // A cell takes at least one byte.
+    cells_are_wide(segment.bytes, wide_bytes) && {
+        let statics = segment
+            .header
+            .clone()
+            .and_then(|header| Some(header.start + RowIndex::statics_in(&block.slice(header.clone()))?..header.end));
+        let is_large = segment.rows_extent().len() > BLOCK_BYTES_ZSTD;
+        let last = is_large.then(|| segment.rows().last()?.ok()).flatten().map(|last| last.row);
+        let mut rows = statics.into_iter().chain(last).filter_map(|row| RowCursor::open(&block[row]));
+        rows.any(|row| cells_are_wide(row.cells_left(), wide_bytes))
     }
 }
 

@@ -225,3 +225,18 @@ fn a_piece_ends_once_its_rows_fill_their_memory_and_the_pieces_make_the_partitio
     }
     assert_eq!(whole, wide());
 }
+
+#[test]
+fn a_page_of_a_scan_does_not_decode_a_row_of_many_cells() {
+    let small = one_row(b"", 1, noise(1, 8));
+    let cell = small.rows.values().next().unwrap().cells.values().next().unwrap().clone();
+    let element = |at: u32| (CellId::element(ColumnId(1), at.to_be_bytes().to_vec().into()), cell.clone());
+    let row = kula_lattice::Row { cells: (0..5_000).map(element).collect(), ..Default::default() };
+    let of_statics = Partition { statics: Some(Box::new(row.clone())), ..small.clone() };
+    let partitions = [small.clone(), Partition::of_row(clustering(0), row), of_statics, small];
+    let (_, _, sstable) = table_of(options(4096, Compression::Lz4), &(0..).map(key).zip(partitions).collect());
+    let mut scan = sstable.scan(Bound::Unbounded, ScanLimits::all()).in_pieces_within(100_000);
+    let found = std::iter::from_fn(|| Some((scan.next()?.unwrap().1.is_empty(), scan.is_incomplete())));
+    let found = Vec::from_iter(found);
+    assert_eq!([found[0], found[1], found[2], found[found.len() - 1]], [false, true, true, false].map(|it| (it, it)));
+}
