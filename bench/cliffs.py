@@ -1,186 +1,233 @@
 #!/usr/bin/env python3
-"""Finds statements whose cost grows with data that they do not name (bench/README.md)."""
+"""Finds requests whose cost grows with data that they do not name (bench/README.md)."""
 
 from __future__ import annotations
 
 import argparse
-import time
-from collections import Counter
-from collections.abc import Callable, Iterator
+import shlex
+import subprocess
+from collections.abc import Iterator
 from contextlib import ExitStack
-from dataclasses import dataclass
-from itertools import count, islice, product, takewhile
+from dataclasses import dataclass, replace
+from itertools import count, groupby
 
-from indexes import EXECUTE, QUERY, QUORUM, Refused, listed, number, sized
-from nodes import Node, loopback_bytes
-from scale import cluster, thread_times
+from cliff_cases import COLUMNS, EXCUSED, FLUSH, KEYSPACE, PLACES, SHAPES, SHORT, Shape
+from cliff_client import Client, Cost, CountedNode, SecuredNode, Turns, cpu_micros, for_table, is_http
+from indexes import Refused, Server
+from nodes import Node
+from scale import cluster
 
-KEYSPACE = "kula_load"
-COLUMNS = "k int, c int, s int STATIC, sm map<int, text> STATIC, v int, m map<int, text>, PRIMARY KEY (k, c)"
-ROW = "k = 1 AND c = 0"
-GROWTH, RATIO_MAX = 100, 3
-# A turn ends after so many requests or seconds. Writes must stay few, or they would become what lies beside them.
-TURN_REQUESTS, TURN_SECONDS, TURNS = 40, 0.1, 3
-PLACES = ["memtable", "disk", "both"]
-
-
-@dataclass
-class Beside:
-    """Something that can be large."""
-
-    small: int
-    # The statements that add the item with this number. `{t}` stands for the table.
-    item: Callable[[int], list[str]]
-    is_stored: bool = True
-
-
-def element(column: str, where: str, n: int) -> str:
-    return f"UPDATE {{t}} SET {column}[{n}] = 'an element' WHERE {where}"
-
-
-def row(n: int) -> str:
-    return f"INSERT INTO {{t}} (k, c, v) VALUES (1, {2 * n}, 1)"
-
-
-BESIDES = {
-    "elements": Beside(200, lambda n: [element("m", ROW, n)]),
-    "deleted elements": Beside(200, lambda n: [element("m", ROW, n), f"DELETE m[{n}] FROM {{t}} WHERE {ROW}"]),
-    "replaced elements": Beside(200, lambda n: [f"UPDATE {{t}} SET m = {{{n}: 'an element'}} WHERE {ROW}"]),
-    "static elements": Beside(200, lambda n: [element("sm", "k = 1", n)]),
-    "rows": Beside(200, lambda n: [row(n)]),
-    "deleted rows": Beside(200, lambda n: [row(n), f"DELETE FROM {{t}} WHERE k = 1 AND c = {2 * n}"]),
-    "deleted ranges": Beside(200, lambda n: [f"DELETE FROM {{t}} WHERE k = 1 AND c >= {2 * n} AND c < {2 * n + 1}"]),
-    "columns": Beside(10, lambda n: [f"ALTER TABLE {{t}} ADD c{n} int", f"UPDATE {{t}} SET c{n} = 1 WHERE {ROW}"]),
-    "tables": Beside(4, lambda n: [f"CREATE TABLE {{t}}_{n} (k int PRIMARY KEY, a int, b text)"], is_stored=False),
-}
-
-# The reads come first, because a write brings its row back into the memtable.
-# A marker gets a new negative number each time.
-STATEMENTS = {
-    "read a column": f"SELECT v FROM {{t}} WHERE {ROW}",
-    "read an element": f"SELECT m[0] FROM {{t}} WHERE {ROW}",
-    "read a static column": "SELECT s FROM {t} WHERE k = 1 LIMIT 1",
-    "read the first row": "SELECT v FROM {t} WHERE k = 1 LIMIT 1",
-    "read the last row": "SELECT v FROM {t} WHERE k = 1 ORDER BY c DESC LIMIT 1",
-    "read rows by IN": f"SELECT v FROM {{t}} WHERE k = 1 AND c IN ({', '.join(map(str, range(1, 40, 2)))})",
-    "scan one row": "SELECT v FROM {t} LIMIT 1",
-    "read a table's columns": f"SELECT * FROM system_schema.columns WHERE keyspace_name = '{KEYSPACE}' "
-    "AND table_name = 'named'",
-    "write a column": f"UPDATE {{t}} SET v = ? WHERE {ROW}",
-    "write a static column": "UPDATE {t} SET s = ? WHERE k = 1",
-    "add an element": f"UPDATE {{t}} SET m[?] = 'new' WHERE {ROW}",
-    "delete an element": f"DELETE m[?] FROM {{t}} WHERE {ROW}",
-    "add a row": "INSERT INTO {t} (k, c, v) VALUES (1, ?, 1)",
-    "delete a row": "DELETE FROM {t} WHERE k = 1 AND c = ?",
-    "delete a range": "DELETE FROM {t} WHERE k = 1 AND c < ?",
-    "write on a condition": f"UPDATE {{t}} SET v = ? WHERE {ROW} IF EXISTS",
-}
+RATIO_MAX, ROUND_TRIPS_MAX, COMPARED = 3, 3, 20
+SETTINGS = ["repair.seal_every=off"]
+TABLES = count()
+CREATE_KEYSPACE = (
+    f"CREATE KEYSPACE {KEYSPACE} WITH replication = {{'class': 'SimpleStrategy', 'replication_factor': 1}}"
+)
 
 
 @dataclass
-class Cost:
-    """The cost of one request on all nodes."""
+class Case:
+    """A table with something large in it."""
 
-    micros: float
-    # Bytes on the loopback interface, which has those of the client and those between the nodes.
-    sent: float
+    shape: Shape
+    beside: str
+    place: str
+
+    def fill(self, client: Client, size: int, options: str = "") -> str:
+        """Creates a table with the row that the statements name, and `size` items beside it. Returns its name."""
+        name, beside = f"t{next(TABLES)}", self.shape.besides[self.beside]
+        create = [text + options if text.startswith("CREATE TABLE") else text for text in self.shape.create]
+        flushed = {"memtable": 0, "disk": size, "both": size // 2}[self.place]
+        items = [[text for n in part for text in beside.item(n)] for part in split(size, flushed)]
+        client.run(for_table([*create, *items[0], *([FLUSH] if flushed else []), *items[1]], name))
+        return name
+
+    def cost(self, client: Client, table: str, statement: str, size: int, turns: Turns) -> Cost:
+        under_way = size if self.shape.besides[self.beside].is_concurrency else 4
+        return client.cost(for_table(self.shape.statements[statement], table), turns, under_way)
 
 
 @dataclass
 class Pair:
-    title: str
+    case: Case
+    statement: str
     small: Cost
     large: Cost
+    # The cost of the peer at the large size.
+    peer: Cost | None = None
 
     def ratio(self) -> float:
-        return max(self.large.micros / self.small.micros, self.large.sent / self.small.sent)
+        # A request that no replica serves has no round trip that could grow.
+        served = self.large.served / max(self.small.served, 1)
+        return max(self.large.work / self.small.work, self.large.sent / max(self.small.sent, 1), served)
+
+    def fault(self, replicas: int) -> str:
+        if " IN" in self.statement and self.large.served > ROUND_TRIPS_MAX * replicas:
+            return "round trips"
+        if self.peer and self.large.work > self.peer.work:
+            return "above the peer"
+        if self.ratio() <= RATIO_MAX:
+            return ""
+        return "a stated limit" if (self.statement, self.case.beside) in EXCUSED else "grows"
 
 
-class Sweep:
-    def __init__(self, nodes: list[Node], statements: list[str]) -> None:
-        self.nodes, self.server, self.statements, self.tables = nodes, nodes[0].cql(), statements, count()
-        self.server.query(f"CREATE TABLE {KEYSPACE}.named ({COLUMNS})")
-
-    def nanos(self) -> Counter[tuple[str, str]]:
-        """By thread, so that one which ends takes nothing from a difference."""
-        return Counter({thread: nanos for node in self.nodes for thread, nanos in thread_times(node).items()})
-
-    def fill(self, beside: Beside, size: int, place: str) -> str:
-        """Creates a table with the row that the statements name, and `size` items beside it."""
-        table = f"{KEYSPACE}.t{next(self.tables)}"
-        self.server.query(f"CREATE TABLE {table} ({COLUMNS})")
-        self.server.query(f"INSERT INTO {table} (k, c, s, v) VALUES (1, 0, 1, 1)")
-        flushed = {"memtable": 0, "disk": size, "both": size // 2}[place]
-        for numbers, is_flushed in [(range(1, flushed + 1), flushed > 0), (range(flushed + 1, size + 1), False)]:
-            texts = [text.replace("{t}", table) for n in numbers for text in beside.item(n)]
-            changes_schema = any(text.startswith(("CREATE", "ALTER")) for text in texts)
-            bodies = (sized(text.encode()) + QUORUM + b"\0" for text in texts)
-            for _ in self.server.answers(QUERY, bodies, 1 if changes_schema else 32):
-                pass
-            if is_flushed:
-                self.nodes[0].task("flush")
-        return table
-
-    def cost(self, text: str) -> Cost:
-        """The cheapest of some turns, because background work only adds to a turn."""
-        statement, numbers = self.server.prepare(text), count(-1, -1)
-
-        def turn() -> Cost:
-            nanos, sent, until = self.nanos(), loopback_bytes(), time.monotonic() + TURN_SECONDS
-            values = (listed([number(n)] * text.count("?")) for n in islice(numbers, TURN_REQUESTS))
-            bodies = (statement + QUORUM + b"\1" + it for it in takewhile(lambda _: time.monotonic() < until, values))
-            served = max(1, sum(1 for _ in self.server.answers(EXECUTE, bodies, 4)))
-            return Cost((self.nanos() - nanos).total() / served / 1e3, (loopback_bytes() - sent) / served)
-
-        return min((turn() for _ in range(TURNS)), key=lambda cost: cost.micros)
-
-    def costs(self, beside: Beside, size: int, place: str) -> list[Cost]:
-        table = self.fill(beside, size, place)
-        return [self.cost(STATEMENTS[name].replace("{t}", table)) for name in self.statements]
-
-    def pairs(self, name: str, place: str) -> Iterator[Pair]:
-        beside = BESIDES[name]
-        small, large = (self.costs(beside, size, place) for size in [beside.small, beside.small * GROWTH])
-        for statement, of_small, of_large in zip(self.statements, small, large, strict=True):
-            yield Pair(f"{statement} | {name} | {place}", of_small, of_large)
+def split(size: int, first: int) -> list[range]:
+    return [range(1, first + 1), range(first + 1, size + 1)]
 
 
-def report(pairs: list[Pair], shown: int) -> int:
-    """Prints the worst pairs, and returns the number of those that grow too much."""
-    print(f"| statement | beside | where | ratio | µs | at {GROWTH} times the size | bytes | at that size |")
-    print("|---" * 8 + "|")
-    for pair in sorted(pairs, key=Pair.ratio, reverse=True)[:shown]:
-        figures = [pair.small.micros, pair.large.micros, pair.small.sent, pair.large.sent]
-        print(f"| {pair.title} | {pair.ratio():.1f} | {' | '.join(f'{figure:,.0f}' for figure in figures)} |")
-    return sum(pair.ratio() > RATIO_MAX for pair in pairs)
+def started(node: Node) -> Node:
+    node.start()
+    node.cql().query(CREATE_KEYSPACE)
+    return node
+
+
+def client_of(nodes: list[Node]) -> Client:
+    first = nodes[0]
+    client = Client(
+        first.host,
+        first.cql(),
+        flush=lambda: first.task("flush"),
+        work=first.work if isinstance(first, CountedNode) else lambda: cpu_micros(node.pid for node in nodes),
+        served=lambda: sum(node.metric("kula_replica_served_total") for node in nodes),
+    )
+    client.run([f"CREATE TABLE IF NOT EXISTS {KEYSPACE}.named ({COLUMNS})"])
+    return client
+
+
+def cases(options: argparse.Namespace) -> Iterator[Case]:
+    for shape in SHAPES:
+        for name, beside in shape.besides.items():
+            if name in options.beside and any(statement in options.statement for statement in shape.statements):
+                yield from (Case(shape, name, place) for place in (options.place if beside.is_stored else PLACES[:1]))
+
+
+def sweep(case: Case, options: argparse.Namespace) -> list[Pair]:
+    """A cluster of its own keeps each case from lying beside the next."""
+    statements = [name for name in case.shape.statements if name in options.statement]
+    with ExitStack() as stack:
+        if case.beside == "roles":
+            nodes = [started(stack.enter_context(SecuredNode(options.binary, "n1", options.address, *SETTINGS)))]
+        else:
+            nodes = cluster(stack, options, options.nodes, *SETTINGS)
+        client, costs = client_of(nodes), []
+        for size in case.shape.besides[case.beside].sizes():
+            table = case.fill(client, size, " WITH cdc = true" if options.cdc else "")
+            costs.append([case.cost(client, table, name, size, Turns()) for name in statements])
+    return [Pair(case, *measured) for measured in zip(statements, *costs, strict=True)]
+
+
+def short_sweep(options: argparse.Namespace) -> list[Pair]:
+    """The tables are filled before the restart, because Callgrind is slow. The commit log restores the memtables."""
+    timeouts = [f"coordinator.{kind}_timeout=60s" for kind in ["read", "write"]]
+    node = CountedNode(options.binary, "n1", options.address, *SETTINGS, *timeouts, "node.threads=1")
+    with node:
+        client, filled, pairs = client_of([started(node)]), [], []
+        for name, statement, beside in SHORT:
+            shape = next(it for it in SHAPES if statement in it.statements)
+            case = Case(replace(shape, besides={name: beside}), name, "memtable")
+            filled.append((case, statement, [case.fill(client, size) for size in beside.sizes()]))
+        node.restart_counted()
+        client, turns = client_of([node]), Turns(requests=12, seconds=0.5, count=5)
+        for case, statement, tables in filled:
+            costs = (client.cost(for_table(case.shape.statements[statement], it), turns, 1) for it in tables)
+            # Other suites of CI share the loopback interface, so its bytes say nothing.
+            pairs.append(Pair(case, statement, *(replace(cost, sent=0) for cost in costs)))
+        return pairs
+
+
+def compare(pairs: list[Pair], options: argparse.Namespace) -> None:
+    """Gives the pairs the peer's cost. Its first turns are long, so that its compiler has done its work."""
+    host, pid = options.peer.split("=")
+    flush = shlex.split(options.peer_flush)
+    peer = Client(
+        host,
+        Server(host, int(pid)),
+        flush=lambda: subprocess.run(flush, check=True),
+        work=lambda: cpu_micros([int(pid)]),
+        served=lambda: 0,
+    )
+    peer.server.query(f"DROP KEYSPACE IF EXISTS {KEYSPACE}")
+    peer.run([CREATE_KEYSPACE])
+    peer.run([f"CREATE TABLE {KEYSPACE}.named ({COLUMNS})"])
+
+    def order(pair: Pair) -> tuple[int, str, str, int]:
+        shape = pair.case.shape
+        return SHAPES.index(shape), pair.case.beside, pair.case.place, list(shape.statements).index(pair.statement)
+
+    for case, alike in groupby(sorted(pairs, key=order), lambda pair: pair.case):
+        small, large = case.shape.besides[case.beside].sizes()
+        warm, table = case.fill(peer, small), case.fill(peer, large)
+        for pair in alike:
+            case.cost(peer, warm, pair.statement, small, Turns(requests=20_000, seconds=2, count=1))
+            pair.peer = case.cost(peer, table, pair.statement, large, Turns(requests=200, seconds=0.5, count=5))
+
+
+def report(pairs: list[Pair], options: argparse.Namespace) -> None:
+    unit = "1,000 instructions" if options.short else "µs"
+    titles = [
+        "request",
+        "beside",
+        "where",
+        "ratio",
+        unit,
+        "large",
+        "bytes",
+        "large",
+        "served",
+        "large",
+        "peer",
+        "fault",
+    ]
+    print(f"| {' | '.join(titles)} |\n{'|---' * len(titles)}|")
+    for at, pair in enumerate(pairs):
+        if at < options.shown or pair.fault(options.nodes):
+            small, large = pair.small, pair.large
+            figures = [small.work, large.work, small.sent, large.sent, small.served, large.served]
+            cells = [pair.statement, pair.case.beside, pair.case.place, f"{pair.ratio():.1f}"]
+            cells += [f"{figure:,.0f}" if figure else "" for figure in figures]
+            cells += [f"{pair.peer.work:,.0f}" if pair.peer else "", pair.fault(options.nodes)]
+            print(f"| {' | '.join(cells)} |")
 
 
 def main() -> None:
+    besides = list(dict.fromkeys(name for shape in SHAPES for name in shape.besides))
+    statements = [name for shape in SHAPES for name in shape.statements]
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binary")
     parser.add_argument("--address", default="127.82.0.1", help="on loopback; the nodes take the first ones of its /24")
     parser.add_argument("--nodes", type=int, choices=[1, 3], default=1, help="each is a replica of all data")
-    parser.add_argument("--beside", nargs="+", choices=BESIDES, default=list(BESIDES))
-    parser.add_argument("--statement", nargs="+", choices=STATEMENTS, default=list(STATEMENTS))
+    parser.add_argument("--beside", nargs="+", choices=besides, default=besides)
+    parser.add_argument("--statement", nargs="+", choices=statements, default=statements)
     parser.add_argument("--place", nargs="+", choices=PLACES, default=PLACES)
-    parser.add_argument("--shown", type=int, default=40, help="lines of the result")
+    parser.add_argument("--cdc", action="store_true", help="the tables of CQL have a change feed")
+    parser.add_argument("--shown", type=int, default=40, help="lines of the result, beside those with a fault")
+    parser.add_argument("--short", action="store_true", help="three pairs on one node, by instructions; needs Valgrind")
+    parser.add_argument("--peer", metavar="HOST=PID", help=f"one Cassandra, whose keyspace {KEYSPACE} is replaced")
+    parser.add_argument("--peer-flush", metavar="COMMAND", help="flushes the peer's memtables")
     options = parser.parse_args()
-    if not options.address.startswith("127."):
-        parser.error(f"{options.address} is no loopback address")
-    pairs: list[Pair] = []
-    for name, place in product(options.beside, options.place):
-        if not BESIDES[name].is_stored and place != options.place[0]:
-            continue
-        # A cluster of its own keeps each case from lying beside the next.
-        with ExitStack() as stack:
-            nodes = cluster(stack, options, options.nodes, "repair.seal_every=off")
-            try:
-                pairs += Sweep(nodes, [it for it in STATEMENTS if it in options.statement]).pairs(name, place)
-            except Refused as refusal:
-                raise SystemExit(f"refused beside {name}: {refusal}") from None
-    if cliffs := report(pairs, options.shown):
-        raise SystemExit(f"{cliffs} of {len(pairs)} pairs cost over {RATIO_MAX} times as much at the larger size")
-    print(f"none of {len(pairs)} pairs costs over {RATIO_MAX} times as much at the larger size")
+    for address in [options.address, *([options.peer] if options.peer else [])]:
+        if not address.startswith("127."):
+            parser.error(f"{address} is no loopback address")
+    if options.peer and (options.short or options.nodes > 1 or not options.peer_flush or "=" not in options.peer):
+        parser.error("--peer takes HOST=PID, needs --peer-flush, and is compared with the whole sweep on one node")
+    try:
+        pairs = (
+            short_sweep(options) if options.short else [it for case in cases(options) for it in sweep(case, options)]
+        )
+        pairs.sort(key=Pair.ratio, reverse=True)
+        if options.peer:
+            in_cql = [pair for pair in pairs if not is_http(pair.case.shape.create[0]) and pair.case.beside != "roles"]
+            compare(in_cql[:COMPARED], options)
+    except Refused as refusal:
+        raise SystemExit(f"refused: {refusal}") from None
+    if not pairs:
+        raise SystemExit("no request is crossed with what these options name")
+    report(pairs, options)
+    faults = [pair.fault(options.nodes) for pair in pairs]
+    stated = faults.count("a stated limit")
+    if unexcused := len(pairs) - stated - faults.count(""):
+        raise SystemExit(f"{unexcused} of {len(pairs)} pairs have a fault, and {stated} grow by a stated limit")
+    print(f"none of {len(pairs)} pairs has a fault; {stated} grow by a stated limit")
 
 
 if __name__ == "__main__":

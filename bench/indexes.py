@@ -72,9 +72,12 @@ class Server:
         for body in bodies:
             if not free:
                 yield self.answer(free)
-            self.socket.sendall(struct.pack(">BBhBi", 4, 0, free.pop(), opcode, len(body)) + body)
+            self.send(opcode, body, free.pop())
         while len(free) < under_way:
             yield self.answer(free)
+
+    def send(self, opcode: int, body: bytes, stream: int) -> None:
+        self.socket.sendall(struct.pack(">BBhBi", 4, 0, stream, opcode, len(body)) + body)
 
     def answer(self, free: list[int]) -> bytes:
         _, flags, stream, opcode, length = struct.unpack(">BBhBi", self.input.read(9))

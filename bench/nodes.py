@@ -53,7 +53,11 @@ class Node:
     def spawn(self, *flags: str) -> None:
         words = ["node", "--name", self.name, "--address", self.host, "--data", str(self.data), *flags]
         settings = ["log.level=error", "listen.connections_per_client=0", "storage.reserve=1GiB", *self.settings]
-        self.process = subprocess.Popen([self.binary, *words, *(f"--set={it}" for it in settings)])
+        self.process = subprocess.Popen([*self.wrapper(), self.binary, *words, *(f"--set={it}" for it in settings)])
+
+    def wrapper(self) -> list[str]:
+        """The program that runs the binary, with its arguments."""
+        return []
 
     def start(self) -> float:
         """Returns the seconds until the node is ready."""

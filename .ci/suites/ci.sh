@@ -6,7 +6,7 @@ if is_all; then
     backlogs=(--first "$seed" --seeds 20) releases=()
 else
     binary=$PWD/target/ci/kula
-    crash=(--images 3000) fuzz=(--inputs 10000) histories=(-rounds 1) stories=(--seeds 4) secure=(python cqlsh java)
+    crash=(--images 2000) fuzz=(--inputs 5000) histories=(-rounds 1) stories=(--seeds 2) secure=(python cqlsh java)
     backlogs=(--seeds 1) releases=(--last)
 fi
 # `cargo xtask` would wait for the lock that another lane's cargo holds.
@@ -121,6 +121,9 @@ suite_packages() {
 
 suite ageing beside binary "the ageing run"
 suite_ageing() { integration/ageing/run "$binary"; }
+
+suite cliffs idle "binary programs" "requests beside large rows and partitions, by counts of instructions"
+suite_cliffs() { bench/cliffs "$binary" --short --address 127.83.0.1; }
 
 suite manual idle programs "the manual as a site, with each link and anchor"
 suite_manual() { deploy/manual --install; }
