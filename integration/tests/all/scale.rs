@@ -88,8 +88,9 @@ fn a_rate_changes_without_a_restart_and_a_bad_one_changes_nothing() {
     succeeds(&mut kula(&node, "rate compaction=1MiB repair=2MiB streaming=off"));
     assert_eq!(rates(), [1, 2, 0]);
 
-    // At this rate the merge takes half a minute.
-    let value = "v".repeat(1 << 20);
+    // At this rate the merge takes half a minute. The rate counts bytes on disk, so the value must not compress.
+    let mut random = kula_clock::Random::new(1);
+    let value = String::from_iter((0..1 << 20).map(|_| char::from(b'!' + u8::try_from(random.below(90)).unwrap())));
     node.make_table("big", "t", "lww");
     (0..30).for_each(|key| assert_eq!(node.put(&format!("/kv/big/t/{key}"), &value).status, 204));
     let task = serde_json::json!({ "kind": "compact", "table": "big.t" }).to_string();

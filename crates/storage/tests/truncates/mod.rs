@@ -38,3 +38,32 @@ fn a_truncate_frees_the_disk_and_spares_later_writes() {
         assert_eq!((page.rows.len(), page.resume), (expected, None));
     }
 }
+
+#[test]
+fn a_full_counter_takes_additions_again_after_a_truncate() {
+    use kula_lattice::{
+        Cell, CellId, Context, NewSibling,
+        entry::{Effect, Entry, EntryCell},
+    };
+    use kula_types::{Actor, ClusteringKey, ColumnId, Dot};
+    let addition = |sequence: u64, micros| {
+        let (hlc, body) = (Timestamp::from_micros(micros).unwrap(), Entry::Sole(Effect::Add(1)).encode());
+        let (dot, value) = (Dot::new(Actor(7), 0, sequence).unwrap(), NewSibling { hlc, op_id: None, exp: None, body });
+        let cell = Cell::causal_put(&Context::default(), dot, sequence - 1, value);
+        let id: CellId = EntryCell::Counter.id(ColumnId(1));
+        crate::workload::mutation(0, 0, sequence, Partition::of_cell(ClusteringKey::default(), id, cell))
+    };
+    let mut storage = open_on(&SimDisk::new(1)).unwrap();
+    let (full, (table, key)) = (kula_lattice::limits::ENTRIES_MAX as u64, partition_id(0, 0));
+    for first in (1..=full).step_by(512) {
+        storage.engine.apply((first..first + 512).map(|sequence| addition(sequence, 5)).collect()).unwrap();
+    }
+    let index = usize::from(storage.engine.sharding.shard_of(key.token));
+    let is_refused = |storage: &OpenedStorage| {
+        storage.engine.shards[index].crowded(&addition(full + 1, 20).0, Default::default(), [].into_iter()).is_some()
+    };
+    assert!(is_refused(&storage));
+    let settings = TableSettings { truncated: Timestamp::from_micros(10).ok(), ..TableSettings::default() };
+    storage.engine.set_tables(Arc::new(BTreeMap::from([(table, settings)])));
+    assert!(!is_refused(&storage));
+}
