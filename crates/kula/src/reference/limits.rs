@@ -22,6 +22,22 @@ These limits are compiled in; the adjustable ones are [settings](settings.md). E
 what exceeds it unless the row says otherwise. [Growth](../mechanism/growth.md) says what frees the room below a limit.
 ";
 
+const COSTS: &str = "
+## What a request costs
+A request costs what it names, changes or returns, whatever lies beside it. These are the exceptions, and Cassandra pays for them too.
+[A benchmark](../internals/benchmarks.md#uneven-data) searches for others.
+
+| Request | Also pays for | Why |
+|---|---|---|
+| A filter or an aggregate | Every row in its range | Only the row tells whether it matches |
+| A read of a range of rows, or a scan | The tombstones before the last row that it returns | Another replica may still have the deleted data |
+| A read of a large row that is not in the block cache | All of the row's bytes | An SSTable stores a row in one block |
+| A scan | The bytes of the large rows that it passes on disk | The same |
+| A read of null columns of a row that was never inserted, only updated | The whole row | Only the other columns tell whether the row exists |
+| A condition on an element, or a change of a list by position or value | The whole collection | It is read before the write |
+| Any request through a [view](../mechanism/views.md) or an index | A read of each row in its table | They store no rows |
+";
+
 /// A description and its value.
 type Limit = (&'static str, String);
 
@@ -207,5 +223,5 @@ fn the_page_is_current() {
         page += &format!("\n## {title}\n{}", head(&["Limit", "Value"]));
         page.extend(limits.iter().map(|(description, value)| row(&[description, value])));
     }
-    assert_current("limits", &page);
+    assert_current("limits", &(page + COSTS));
 }
