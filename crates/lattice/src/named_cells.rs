@@ -32,7 +32,7 @@ pub struct NamedCells {
 #[doc(hidden)]
 pub struct CellRange {
     pub first: CellId,
-    /// None for the end of the column.
+    /// The last path in the range; None for the end of the column.
     pub last_path: Option<Bytes>,
 }
 

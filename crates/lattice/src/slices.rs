@@ -9,7 +9,7 @@ use std::{ops::Bound, sync::Arc};
 pub struct Slices(Arc<[Slice]>);
 
 impl Slices {
-    /// None unless the slices keep the invariant.
+    /// The slices as one read; None unless they keep the invariant.
     pub fn new(slices: Vec<Slice>) -> Option<Slices> {
         let are_valid =
             !slices.is_empty() && !slices.iter().any(Slice::is_void) && slices.is_sorted_by(Slice::is_before);

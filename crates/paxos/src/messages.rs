@@ -38,7 +38,7 @@ pub struct Decide {
 #[doc(hidden)]
 pub struct Asked {
     pub request: Decide,
-    /// None for whole rows. `State` then has these cells, and tells which rows exist.
+    /// The cells that `State` must have, beside telling which rows exist; None for whole rows.
     pub columns: Option<Columns>,
     /// Whether `State` must also tell whether the static row exists.
     pub has_statics: bool,

@@ -26,7 +26,7 @@ pub(crate) fn slices_sent(slices: &Slices) -> Vec<(Bound<Blob>, Bound<Blob>)> {
     slices.as_slice().iter().map(|slice| (bound(&slice.from), bound(&slice.to))).collect()
 }
 
-/// None if the slices are none, or are out of order.
+/// The slices of a request; None if the list is empty or out of order.
 pub(crate) fn slices_of(sent: Vec<(Bound<Blob>, Bound<Blob>)>) -> Option<Slices> {
     Slices::new(sent.into_iter().map(|(from, to)| slice_of(from, to)).collect())
 }

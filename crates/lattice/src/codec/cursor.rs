@@ -48,7 +48,7 @@ pub(super) struct Reader<'a> {
     last: Option<Key>,
 }
 
-/// What the encoding of a cell refers to: the timestamp and the column before it.
+/// The preceding timestamp and column, to which the encoding of a cell refers.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Context {
     last: Option<Key>,

@@ -107,7 +107,7 @@ impl LargeRow {
         Some(LargeRow { offset: part.start, index: RowIndex::of(&block[part], piece_bytes)? })
     }
 
-    /// None if the read needs so much of the row that the stored block serves it better.
+    /// The pieces for a read; None if it needs so much of the row that the stored block serves it better.
     fn needed<'a>(&'a self, sought: Sought<'a>) -> Option<Needed<'a>> {
         let columns = sought.terms.columns.as_ref()?;
         let needed = Needed { row: self, columns, pieces: self.index.needed(columns) };
@@ -125,7 +125,8 @@ impl Needed<'_> {
 }
 
 impl Outline {
-    /// None if the block has no large row that can be indexed, or if this read wants all of it. Damage is left to the reader.
+    /// The outline of a block; None if no large row can be indexed, or if this read wants all of it.
+    /// Damage is left to the reader.
     fn of(block: &Bytes, sought: Sought<'_>) -> Option<Outline> {
         let parsed = Block::parse(block).ok().filter(|_| block.len() > OUTLINED_BLOCK_BYTES)?;
         let last = parsed.segment(parsed.count() - 1).ok()?;
@@ -164,7 +165,7 @@ impl Outline {
     }
 
     /// A block with the narrowed rows. Those that the read does not want stay empty, because it never decodes them.
-    /// None if the read needs the stored block, or a piece that is neither kept nor in `stored`.
+    /// The result is None if the read needs the stored block, or a piece that is neither kept nor in `stored`.
     fn block_for(&self, sought: Sought<'_>, stored: Option<&Bytes>) -> Option<Bytes> {
         let encoded = |needed: Option<Needed<'_>>| {
             let mut encoded = Vec::new();
