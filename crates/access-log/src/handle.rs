@@ -102,6 +102,10 @@ impl AccessLog {
         let Parts { node, clock, queue, writer, refused, .. } = &*self.0;
         let line = Line { time: clock.wall(), node, client, access, tables, statement }.encode();
         let mut queue = queue.lock();
+        let priority = match priority {
+            Priority::Request => queue.priority_of(client.address, client.role.map(Principal::name), line.len()),
+            other => other,
+        };
         let (pushed, was_served) = (queue.push(&line, priority), std::mem::replace(&mut queue.is_served, true));
         drop(queue);
         if !was_served {

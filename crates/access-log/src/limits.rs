@@ -4,6 +4,8 @@ use std::time::Duration;
 
 /// Bytes of the lines that wait for the disk. Some 30,000 lines fit, which outlasts a sync of 100 ms on a large node.
 pub const QUEUE_BYTES_MAX: usize = 8 << 20;
+/// Further bytes for clients with few lines, so that one client's flood refuses only its own requests.
+pub const LIGHT_BYTES_MAX: usize = 1 << 20;
 /// Further bytes for superusers' changes of the audit, which must pass while the queue is full.
 pub const CHANGES_BYTES_MAX: usize = 1 << 20;
 /// Characters of a statement in a line. The generated statements of a table with some hundred columns fit.

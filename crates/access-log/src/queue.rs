@@ -1,13 +1,17 @@
 //! The lines that wait for the disk, and the rule for refusing further ones. Pure.
 
 use crate::limits;
-use std::io::Write;
+use kula_access::RoleName;
+use kula_types::Map;
+use std::{io::Write, net::IpAddr};
 
 /// The treatment of a line while the queue is full or the files fail.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Priority {
     /// The request is refused.
     Request,
+    /// The request of a client that has few lines in the queue, which has room of its own.
+    LightRequest,
     /// The login goes on, so its line waits even for files that fail.
     Login,
     /// A superuser's change of an audit goes on too, and has room of its own.
@@ -18,6 +22,8 @@ pub(crate) enum Priority {
 pub(crate) struct Queue {
     lines: Vec<u8>,
     count: u64,
+    /// The bytes that each client has asked to add since the writer last took the lines.
+    bytes_of: Map<(IpAddr, Option<RoleName>), usize>,
     /// The number of the last line. Numbers begin at 1 in each process, so a gap shows a loss.
     number: u64,
     /// The reason why the last write or sync failed; None once one has succeeded again.
@@ -27,15 +33,27 @@ pub(crate) struct Queue {
 }
 
 impl Queue {
+    /// Counts the line of a request for its client.
+    pub fn priority_of(&mut self, address: IpAddr, role: Option<&RoleName>, bytes: usize) -> Priority {
+        // A short queue counts nothing, so that a node whose disk keeps up pays nothing.
+        if self.lines.len() < limits::QUEUE_BYTES_MAX / 2 {
+            return Priority::Request;
+        }
+        let sum = self.bytes_of.entry((address, role.cloned())).or_default();
+        *sum += bytes;
+        if *sum <= limits::LIGHT_BYTES_MAX / 4 { Priority::LightRequest } else { Priority::Request }
+    }
+
     /// Adds an object of JSON with the next number, or says why there is no room.
     pub fn push(&mut self, object: &[u8], priority: Priority) -> Result<(), String> {
         let room = match (priority, &self.failure) {
-            (Priority::Change, _) => limits::QUEUE_BYTES_MAX + limits::CHANGES_BYTES_MAX,
+            (Priority::Change, _) => limits::QUEUE_BYTES_MAX + limits::LIGHT_BYTES_MAX + limits::CHANGES_BYTES_MAX,
+            (Priority::LightRequest, None) => limits::QUEUE_BYTES_MAX + limits::LIGHT_BYTES_MAX,
             (Priority::Login, _) | (_, None) => limits::QUEUE_BYTES_MAX,
             (_, Some(failure)) => return Err(failure.clone()),
         };
         if self.lines.len() + object.len() > room {
-            self.number += u64::from(priority != Priority::Request);
+            self.number += u64::from(matches!(priority, Priority::Login | Priority::Change));
             return Err(format!("{} MiB of lines wait for the disk", self.lines.len() >> 20));
         }
         (self.number, self.count) = (self.number + 1, self.count + 1);
@@ -50,6 +68,7 @@ impl Queue {
     pub fn take(&mut self, buffer: &mut Vec<u8>) -> u64 {
         assert!(buffer.is_empty(), "the lines before these are written");
         std::mem::swap(&mut self.lines, buffer);
+        self.bytes_of.clear();
         std::mem::take(&mut self.count)
     }
 

@@ -132,3 +132,14 @@ fn a_file_that_was_moved_away_is_followed_by_a_new_one_and_synced_lines_outlive_
     assert_eq!(Vec::from_iter(disk.files().into_iter().map(|it| it.0)), ["audit/away", "audit/n1-0000000002.jsonl"]);
     assert_eq!(contents(&disk.crash(Survivors::None)), "first\nsecond\n");
 }
+
+#[test]
+fn a_queue_that_one_client_has_filled_takes_the_lines_of_another() {
+    let (mut queue, line) = (Queue::default(), [b'{'; 1_000]);
+    let mut push = |host: u8| {
+        let priority = queue.priority_of([10, 0, 0, host].into(), None, line.len());
+        queue.push(&line, priority).is_ok()
+    };
+    while push(1) {}
+    assert!((0..100).all(|_| push(2) && !push(1)));
+}

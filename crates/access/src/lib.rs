@@ -33,5 +33,5 @@ pub use password::{Password, PasswordHash};
 pub use permission::{Permission, Permissions, Resource};
 pub use rights::{Principal, Rights};
 pub use roles::Roles;
-pub use throttle::{Limit, Permit};
+pub use throttle::{Limit, Permit, sender};
 pub use views::{GrantView, RoleView};

@@ -4,7 +4,7 @@
 //! becomes a debt that delays later requests.
 
 use crate::{AccessError, Principal, limits::BURST};
-use kula_resources::RateLimiter;
+use kula_resources::{RateLimiter, Sender};
 use kula_types::Mono;
 use std::{
     str::FromStr,
@@ -71,6 +71,13 @@ impl Usage {
     fn lock(&self) -> MutexGuard<'_, Used> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// The client under which a request takes its turn. `role` is None at a node without roles.
+#[inline]
+pub fn sender(role: Option<&Principal>, address: std::net::IpAddr) -> Sender {
+    let weight = role.map_or(1, |role| role.limit(Limit::Weight));
+    Sender { role: role.map(|role| role.name().shared()), weight, address: address.to_canonical() }
 }
 
 impl Principal {

@@ -10,7 +10,7 @@ use crate::{
     report::ActorReport,
     stats::{Counts, Stats},
 };
-use kula_resources::{AccountReport, Memory, Pacer};
+use kula_resources::{AccountReport, Memory, Pacer, PartitionLimits, Turns};
 use kula_types::TableId;
 use prometheus_client::metrics::{counter::Counter, gauge::Gauge, histogram::Histogram};
 use std::{
@@ -38,6 +38,8 @@ struct Shared {
     tunables: Arc<crate::Tunables>,
     memory: OnceLock<Memory>,
     pacer: Pacer,
+    turns: Turns,
+    partition_limits: PartitionLimits,
     table_names: OnceLock<TableNames>,
 }
 
@@ -70,6 +72,8 @@ impl Registry {
                 tunables: Arc::default(),
                 memory: OnceLock::new(),
                 pacer: Pacer::default(),
+                turns: Turns::default(),
+                partition_limits: PartitionLimits::default(),
                 table_names: OnceLock::new(),
             }),
         }
@@ -106,6 +110,19 @@ impl Registry {
     /// The pacer of the node's background work.
     pub fn pacer(&self) -> &Pacer {
         &self.shared.pacer
+    }
+
+    /// The turns of the node's clients.
+    #[doc(hidden)]
+    #[inline]
+    pub fn turns(&self) -> &Turns {
+        &self.shared.turns
+    }
+
+    #[doc(hidden)]
+    #[inline]
+    pub fn partition_limits(&self) -> &PartitionLimits {
+        &self.shared.partition_limits
     }
 
     /// Sets the node's memory accounts. It has no effect once `memory` was called.

@@ -125,6 +125,10 @@ codes! {
     ROLE_LIMIT = "K0350", Some(429), "role-limit", "The role has reached its limit";
     TOO_MANY_LOGINS = "K0351", Some(429), "too-many-logins", "Too many logins or changes of roles wait";
     ROLES_STALE = "K0352", Some(503), "roles-stale", "The roles of this node may be out of date";
+    PARTITION_DENIED = "K0353", Some(403), "partition-denied", "An operator has blocked the partition";
+    PARTITION_RATE = "K0354", Some(429), "partition-rate", "The partition has reached its rate";
+    CLIENT_OVERLOADS = "K0355", None, "client-overloads", "A client asks for more than the cluster can do";
+    MEMBER_AVOIDED = "K0356", None, "member-avoided", "Reads avoid a slow member";
     AUDIT_UNRECORDED = "K0360", Some(503), "audit-unrecorded", "The request cannot be recorded";
     // Names and keys.
     NO_SUCH_KEYSPACE = "K0401", Some(404), "no-such-keyspace", "No such keyspace";

@@ -24,7 +24,7 @@ use crate::{
 use actix::prelude::{Actor, AsyncContext, Handler, SpawnHandle};
 use kula_actor::{
     ActorRef, ActorThread, ChildSpec, FanIn, KulaContext, Latencies, Lost, MailboxConfig, MailboxError, OnPanic,
-    Registry, Reply, Subscriber, Tunables, child, supervised,
+    Pending, Registry, Reply, Subscriber, Tunables, child, supervised,
 };
 use kula_catalog::{CatalogActor, Command, SchemaHandle, Submit};
 use kula_clock::{Clock, Entropy, Hlc};
@@ -32,6 +32,7 @@ use kula_fault::{Site, buggify};
 use kula_gossip::{Gossip, GossipEvent};
 use kula_handoff::{Handoff, HandoffError, Kept, StoreHint};
 use kula_replica::{ReplicaRequest, Replicas, ResponseReply};
+use kula_resources::{PartitionLimit, Turns};
 use kula_ring::{RingActor, RingHandle};
 use kula_schema::Table;
 use kula_types::{Actor as Minting, Map, Mono, NodeId, PartitionKey, Timestamp, Token};
@@ -123,6 +124,7 @@ pub struct Coordinators {
     clock: Arc<dyn Clock>,
     config: CoordinatorConfig,
     tunables: Arc<Tunables>,
+    registry: Registry,
     metrics: Metrics,
 }
 
@@ -135,6 +137,11 @@ struct AnswersArrived;
 #[derive(actix::Message)]
 #[rtype(result = "()")]
 struct Suspected(NodeId);
+
+/// As `Coordinators::avoided`.
+#[derive(actix::Message)]
+#[rtype(result = "()")]
+struct GetAvoided(Reply<Vec<NodeId>>);
 
 /// As `Event::Barrier`.
 #[derive(actix::Message)]
@@ -204,8 +211,8 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> (Coordinators, Vec<ChildSpec>
     gossip.subscribe(Subscriber::from(&handles[0]));
     let handles: Arc<[_]> = handles.into();
     assert!(siblings.set(Arc::clone(&handles)).is_ok(), "set once");
-    let tunables = registry.tunables().clone();
-    (Coordinators { me, peers, handles, replicas, ring, schema, clock, config, tunables, metrics }, specs)
+    let (tunables, registry) = (registry.tunables().clone(), registry.clone());
+    (Coordinators { me, peers, handles, replicas, ring, schema, clock, config, tunables, registry, metrics }, specs)
 }
 
 impl Coordinators {
@@ -226,6 +233,41 @@ impl Coordinators {
     #[doc(hidden)]
     pub fn table_usage(&self, registry: &Registry) -> TableUsage {
         TableUsage::new(registry, self.clock.clone())
+    }
+
+    /// The turns that front ends take for their clients' requests.
+    #[doc(hidden)]
+    #[inline]
+    pub fn turns(&self) -> &Turns {
+        self.registry.turns()
+    }
+
+    #[doc(hidden)]
+    #[inline]
+    pub fn has_partition_limits(&self) -> bool {
+        self.registry.partition_limits().has_any()
+    }
+
+    /// Counts a client's request for a partition, or returns the guardrail that refuses it.
+    #[doc(hidden)]
+    #[inline]
+    pub fn admit_partition(&self, table: &Table, key: &PartitionKey) -> Result<(), PartitionLimit> {
+        if !self.has_partition_limits() {
+            return Ok(());
+        }
+        let limits = self.registry.partition_limits();
+        limits.admit(table.keyspace.as_str(), table.name.as_str(), self.ring.peek().token(key), self.clock.mono())
+    }
+
+    /// Asks each coordinator for the replicas that its reads avoid. A busy one drops the question.
+    #[doc(hidden)]
+    pub fn avoided(&self) -> Vec<Pending<Vec<NodeId>>> {
+        let ask = |handle: &ActorRef<CoordinatorActor>| {
+            let (reply, answer) = Reply::pair();
+            drop(handle.tell(GetAvoided(reply)));
+            answer
+        };
+        self.handles.iter().map(ask).collect()
     }
 
     /// The configuration of the node's start. An operator may have changed its timeouts since.
@@ -664,6 +706,14 @@ impl Handler<Suspected> for CoordinatorActor {
 
     fn handle(&mut self, Suspected(node): Suspected, ctx: &mut Self::Context) {
         self.step(Event::Suspected { node }, ctx);
+    }
+}
+
+impl Handler<GetAvoided> for CoordinatorActor {
+    type Result = ();
+
+    fn handle(&mut self, GetAvoided(reply): GetAvoided, _: &mut Self::Context) {
+        reply.send(self.machine.avoided(self.parts.clock.mono()));
     }
 }
 

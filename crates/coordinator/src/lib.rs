@@ -9,6 +9,7 @@
 mod absent;
 mod actor;
 mod announcing;
+mod answer_cost;
 mod cancellation;
 mod config;
 mod error;
@@ -58,6 +59,8 @@ mod under_a_seal;
 mod write;
 
 pub use actor::{CoordinatorActor, Coordinators, Spawn, spawn};
+#[doc(hidden)]
+pub use answer_cost::AnswerCost;
 pub use cancellation::Cancellation;
 pub use config::{ConfigError, CoordinatorConfig, RetryBudget};
 pub use error::{Applied, CoordinatorError};

@@ -146,6 +146,11 @@ impl Machine {
         Machine { speeds: Speeds::new(budget), ..self }
     }
 
+    /// As `Speeds::avoided`.
+    pub(crate) fn avoided(&self, now: Mono) -> Vec<kula_types::NodeId> {
+        self.speeds.avoided(now)
+    }
+
     /// Changes `coordinator.retry_budget`, and keeps what is known of the owners' speeds.
     pub fn set_retry_percent(&mut self, percent: u32) {
         self.speeds.set_budget(percent);

@@ -36,6 +36,8 @@ struct Speed {
     believed_until: Mono,
     /// Whether one read is measuring the owner again. Its result replaces the estimate.
     on_trial: bool,
+    /// The first and the last time at which a read waited in vain, since the owner last answered in time.
+    late: Option<(Mono, Mono)>,
 }
 
 impl Speeds {
@@ -54,7 +56,9 @@ impl Speeds {
             self.hedge_after = next.clamp(limits::HEDGE_MIN, limits::HEDGE_MAX);
             self.held_until = now.after(if slower { self.hedge_after } else { limits::HEDGE_STEPS_APART });
         }
+        let is_in_time = took <= self.hedge_after;
         if let Some(speed) = self.entry(now, node, took) {
+            speed.late.take_if(|_| is_in_time);
             speed.answers_in = if speed.on_trial { took } else { speed.answers_in - speed.answers_in / 8 + took / 8 };
             (speed.on_trial, speed.believed_until) = (false, now.after(limits::SPEED_BELIEVED));
         }
@@ -64,6 +68,8 @@ impl Speeds {
     pub fn outwaited(&mut self, now: Mono, node: NodeId, waited: Duration) {
         if let Some(speed) = self.entry(now, node, waited) {
             speed.answers_in = speed.answers_in.max(2 * waited);
+            let lately = speed.late.filter(|(_, last)| now.since(*last) < 3 * limits::SPEED_BELIEVED);
+            speed.late = Some((lately.map_or(now, |(first, _)| first), now));
             (speed.on_trial, speed.believed_until) = (false, now.after(limits::SPEED_BELIEVED));
         }
     }
@@ -83,6 +89,15 @@ impl Speeds {
         self.nodes
             .get(&node)
             .is_some_and(|it| now < it.believed_until && !it.on_trial && it.answers_in >= limits::SCAN_HEDGE_AFTER / 2)
+    }
+
+    /// The owners that stall, or were late again when a read tried them once more. A single late answer is ordinary.
+    pub fn avoided(&self, now: Mono) -> Vec<NodeId> {
+        let is_late = |(first, last): (Mono, Mono)| {
+            last.since(first) >= limits::SPEED_BELIEVED / 2 && now.since(last) < 3 * limits::SPEED_BELIEVED / 2
+        };
+        let avoided = self.nodes.iter().filter(|(node, it)| self.stalls(now, **node) || it.late.is_some_and(is_late));
+        avoided.map(|(node, _)| *node).collect()
     }
 
     /// Time that a read waits before it asks another owner.
@@ -118,6 +133,7 @@ impl Speeds {
             answers_in: first,
             believed_until: Mono::default(),
             on_trial: true,
+            late: None,
         }))
     }
 
@@ -164,6 +180,17 @@ mod tests {
         let later = now.after(limits::SPEED_BELIEVED);
         order(&mut speeds, later);
         assert!(!speeds.stalls(later, node(2)));
+    }
+
+    #[test]
+    fn an_owner_counts_as_avoided_from_its_second_late_answer_until_one_in_time() {
+        let (mut speeds, at) = (Speeds::new(RetryBudget::default()), |seconds: u64| Mono::from_millis(seconds * 1_000));
+        (0..9).for_each(|_| speeds.outwaited(at(1), node(2), limits::HEDGE_MIN));
+        assert_eq!(speeds.avoided(at(2)), []);
+        speeds.outwaited(at(11), node(2), limits::HEDGE_MIN);
+        assert_eq!([speeds.avoided(at(21)), speeds.avoided(at(40))], [vec![node(2)], vec![]]);
+        speeds.answered(at(21), node(2), Duration::from_micros(300));
+        assert_eq!(speeds.avoided(at(21)), []);
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Many keys in one request. The batch is not atomic and has no order; each item has its own outcome.
 
 use crate::{
+    admission::{Admission, cost_of_values, end_turn},
     answer::{self, Participation, SiblingsJson},
     body::SizeLimit,
     data,
@@ -22,7 +23,7 @@ use kula_actor::Reply;
 use kula_kv::{Change, Found, Read, Value, Write};
 use kula_operator::codes;
 use kula_types::{
-    Consistency, Mono, PartitionKey, Timestamp,
+    PartitionKey, Timestamp,
     limits::{CONTENT_TYPE_BYTES_MAX, IDEMPOTENCY_KEY_BYTES_MAX, VALUE_BYTES_MAX},
 };
 use serde::{
@@ -227,8 +228,7 @@ struct BatchOutcome {
 struct Run<'a> {
     front: &'a Front,
     table: &'a TableName<'a>,
-    consistency: Consistency,
-    deadline: Mono,
+    admission: Admission<'a>,
     /// The trace id of every problem in this batch.
     trace: String,
     /// Bytes of values that still fit the response.
@@ -262,7 +262,7 @@ pub(crate) async fn run(
     let _room = if reads { None } else { share.write(body.len(), front.clock(), deadline).await? };
     let budget = Cell::new(share.batch_answer_bytes());
     let trace = front.trace(head.trace);
-    let run = Run { front, table, consistency: head.consistency, deadline, trace, budget };
+    let run = Run { front, table, admission: request.admission(front, deadline), trace, budget };
     let answers = items.into_iter().map(|item| run.one(item));
     let items = stream::iter(answers).buffered(limits::BATCH_IN_FLIGHT_MAX).collect().await;
     Ok(answer::json(&BatchOutcome { items }))
@@ -294,10 +294,11 @@ impl Run<'_> {
         let (reply, pending) = Reply::pair();
         let CheckedWrite { key, change, context, ttl, timestamp, idempotency_key } = write;
         let target = data::target(self.table, key);
-        let (consistency, deadline) = (self.consistency, self.deadline);
+        let (consistency, deadline) = (self.admission.level, self.admission.deadline);
+        let turn = self.admission.clone().write(&target, &change).await?;
         let write = Write { target, change, context, timestamp, ttl, idempotency_key, consistency, deadline, reply };
         self.front.keys.write(write);
-        let answer = self.front.await_answer(deadline, pending).await?;
+        let answer = end_turn(turn, self.front.await_answer(deadline, pending).await, |_| None)?;
         let replicas = Some(Participation::of_write(&answer).replicas());
         let status = answer::written_status(&answer).as_u16();
         Ok(ItemOutcome { status, replicas, context: answer.context, ..ItemOutcome::default() })
@@ -306,9 +307,11 @@ impl Run<'_> {
     async fn get(&self, key: PartitionKey, context: Option<String>, resolve_lww: bool) -> Result<ItemOutcome, Problem> {
         let (reply, pending) = Reply::pair();
         let target = data::target(self.table, key);
-        let (consistency, deadline) = (self.consistency, self.deadline);
+        let (consistency, deadline) = (self.admission.level, self.admission.deadline);
+        let turn = self.admission.clone().read(&target).await?;
         self.front.keys.read(Read { target, context, resolve_lww, consistency, deadline, reply });
-        let answer = self.front.await_answer(deadline, pending).await?;
+        let answer = self.front.await_answer(deadline, pending).await;
+        let answer = end_turn(turn, answer, |answer| Some(cost_of_values([&answer.found])))?;
         if !spend(&self.budget, &answer.found) {
             let detail = "the answers of this batch together are too large";
             return Err(Problem::new(&codes::BATCH_TOO_LARGE, detail, "get this key alone, or in a smaller batch"));

@@ -2,6 +2,7 @@
 //! problems.
 
 pub use crate::{
+    admission::{Admission, cost_of_values, end_turn},
     answer::Participation,
     connection_slots::{ConnectionSlots, HeldSlot},
     data::check_delete,
@@ -13,7 +14,7 @@ pub use crate::{
     route::bounded as bounded_key,
     translate::overloaded,
 };
-pub use kula_resources::Grant;
+pub use kula_resources::{Grant, Sender};
 use std::sync::Arc;
 
 /// The state of a server that is connected to its node.

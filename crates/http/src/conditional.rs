@@ -1,10 +1,10 @@
 //! Conditional writes (RFC 9110 §13.1) and serial reads of one key.
 
 use crate::{
+    admission::{cost_of_change, cost_of_values, end_turn},
     answer::{self, GetResponse, Participation},
     data::{self, Keyed},
     front::Front,
-    head::Head,
     problem::Problem,
     refusal::Refusal,
     request::Request,
@@ -20,6 +20,7 @@ use kula_access::{Permission, Resource};
 use kula_actor::Reply;
 use kula_kv::{Change, ConditionalWrite, Found, Serial, SerialAnswer, SerialRequest, Versions};
 use kula_operator::codes;
+use kula_resources::{Kind, cost::DECISION};
 use kula_types::Mono;
 
 /// The parsed `If-Match` and `If-None-Match` of a request.
@@ -58,11 +59,12 @@ fn versions(headers: &HeaderMap, header: &HeaderName, name: &'static str) -> Res
     Ok(Some(Versions::Of(etags)))
 }
 
-pub(crate) async fn get(front: &Front, key: Keyed, head: &Head<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn get(front: &Front, key: Keyed, request: &Request<'_>) -> Result<HttpResponse, Problem> {
+    let head = request.head;
     if head.context.is_some() {
         return Err(Refusal::Header { name: "Kula-Context", accepts: "not for a read at a serial level" }.into());
     }
-    let answer = ask(front, key, head, None, front.clock().mono().after(front.read_timeout(head))).await?;
+    let answer = ask(front, key, request, None, front.clock().mono().after(front.read_timeout(head))).await?;
     let timing = answer::timing_with_phases(&answer);
     match data::shown(&answer.read, head) {
         Ok(mut response) => {
@@ -105,7 +107,7 @@ pub(crate) async fn write(
     let _room = share.write(bytes, front.clock(), deadline).await?;
     let (Preconditions { if_match, if_none_match }, context) = (conditions, head.context.map(str::to_owned));
     let write = ConditionalWrite { change, ttl: head.ttl, if_match, if_none_match, context, commit: head.consistency };
-    let answer = ask(front, key, head, Some(write), deadline).await?;
+    let answer = ask(front, key, request, Some(write), deadline).await?;
     let (read, timing) = (&answer.read, answer::timing_with_phases(&answer));
     let participation = Some(Participation::of_read(read));
     let mut response = GetResponse { context: read.context.as_deref(), etag: read.etag.as_deref(), participation }
@@ -138,15 +140,18 @@ pub(crate) async fn write(
 async fn ask(
     front: &Front,
     key: Keyed,
-    head: &Head<'_>,
+    request: &Request<'_>,
     write: Option<ConditionalWrite>,
     deadline: Mono,
 ) -> Result<SerialAnswer, Problem> {
     let (serial, resolve_lww, (reply, pending)) =
-        (head.serial.unwrap_or(Serial::Global), key.query.resolve_lww, Reply::pair());
-    let is_write = write.is_some();
+        (request.head.serial.unwrap_or(Serial::Global), key.query.resolve_lww, Reply::pair());
+    let (is_write, cost) = (write.is_some(), write.as_ref().map(|write| DECISION + cost_of_change(&write.change)));
+    let kind = if is_write { Kind::Write } else { Kind::Read };
+    let turn = request.admission(front, deadline).of_key(&key.target, kind, cost).await?;
     front.keys.serial(SerialRequest { target: key.target, serial, write, resolve_lww, deadline, reply });
-    front.await_answer(deadline, pending).await.map_err(|problem| with_serial_hint(problem, is_write))
+    let answer = front.await_answer(deadline, pending).await.map_err(|problem| with_serial_hint(problem, is_write));
+    end_turn(turn, answer, |answer| (!is_write).then(|| DECISION + cost_of_values([&answer.read.found])))
 }
 
 /// The usual advice, to repeat a write or to lower its level, is wrong for a request that a majority decides.

@@ -1,6 +1,7 @@
 //! Handlers for one key: GET, HEAD, PUT, DELETE.
 
 use crate::{
+    admission::{cost_of_values, end_turn},
     answer::{self, GetResponse, Participation},
     body::SizeLimit,
     conditional,
@@ -35,15 +36,17 @@ pub fn target(table: &TableName<'_>, key: PartitionKey) -> Target {
     Target { keyspace: table.keyspace.to_string(), table: table.name.to_string(), key }
 }
 
-pub(crate) async fn get(front: &Front, key: Keyed, head: &Head<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn get(front: &Front, key: Keyed, request: &Request<'_>) -> Result<HttpResponse, Problem> {
     front.open()?;
+    let head = request.head;
     if head.if_match {
         return Err(Refusal::NotThereYet { what: "If-Match on a read" }.into());
     }
     if head.serial.is_some() {
-        return Box::pin(conditional::get(front, key, head)).await;
+        return Box::pin(conditional::get(front, key, request)).await;
     }
     let deadline = front.clock().mono().after(front.read_timeout(head));
+    let turn = request.admission(front, deadline).read(&key.target).await?;
     let (reply, pending) = Reply::pair();
     front.keys.read(Read {
         target: key.target,
@@ -53,7 +56,8 @@ pub(crate) async fn get(front: &Front, key: Keyed, head: &Head<'_>) -> Result<Ht
         deadline,
         reply,
     });
-    shown(&front.await_answer(deadline, pending).await?, head)
+    let answer = front.await_answer(deadline, pending).await;
+    shown(&end_turn(turn, answer, |answer| Some(cost_of_values([&answer.found])))?, head)
 }
 
 pub fn shown(answer: &ReadAnswer, head: &Head<'_>) -> Result<HttpResponse, Problem> {
@@ -103,6 +107,7 @@ async fn write(front: &Front, key: Keyed, change: Change, request: &Request<'_>)
     let deadline = front.clock().mono().after(front.write_timeout(head));
     let bytes = if let Change::Put { value, .. } = &change { value.len() } else { 0 };
     let _room = share.write(bytes, front.clock(), deadline).await?;
+    let turn = request.admission(front, deadline).write(&key.target, &change).await?;
     let (reply, pending) = Reply::pair();
     front.keys.write(Write {
         target: key.target,
@@ -115,7 +120,7 @@ async fn write(front: &Front, key: Keyed, change: Change, request: &Request<'_>)
         deadline,
         reply,
     });
-    Ok(answer::written(&front.await_answer(deadline, pending).await?))
+    Ok(answer::written(&end_turn(turn, front.await_answer(deadline, pending).await, |_| None)?))
 }
 
 /// Refuses a delete with a time to live.

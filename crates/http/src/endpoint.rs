@@ -122,7 +122,7 @@ impl Endpoint {
                 let (route, method) = (route?, request.method());
                 let need = Need::of(&route, method);
                 if let Some(access) = &front.access {
-                    authorize(access, request, need, caller).await?;
+                    authorize(front, access, request, need, caller).await?;
                     let has_slot = if caller.get().is_some() { held.log_in() } else { admitted };
                     if !is_spared {
                         has_slot?;
@@ -201,6 +201,7 @@ impl Endpoint {
 
 /// Logs the client in, and refuses a role that lacks the route's permission.
 async fn authorize(
+    front: &Front,
     access: &Access,
     request: &HttpRequest,
     need: Need<'_>,
@@ -209,7 +210,7 @@ async fn authorize(
     if need == Need::Nothing {
         return Ok(());
     }
-    let logged_in = Caller::log_in(access, request, need).await?;
+    let logged_in = Caller::log_in(access, front.keys.coordinators().turns(), request, need).await?;
     let caller = caller.get_or_init(|| logged_in);
     match need {
         Need::Permission(permission, resource) => {
@@ -259,7 +260,9 @@ pub(crate) async fn serve(request: HttpRequest, mut payload: Payload, endpoint: 
         Ok(Err(full)) => Err(translate::overloaded(&full, applied)),
         Err(problem) => Err(problem),
     };
-    let is_overload = |problem: &Problem| [&codes::OVERLOADED, &codes::TIMEOUT].contains(&problem.code);
+    let limits = [&codes::ROLE_LIMIT, &codes::PARTITION_RATE, &codes::PARTITION_DENIED];
+    let is_overload =
+        |it: &Problem| [&codes::OVERLOADED, &codes::TIMEOUT].contains(&it.code) || limits.contains(&it.code);
     held.retries.borrow_mut().end(response.as_ref().is_err_and(is_overload));
     let is_broken = response.as_ref().is_err_and(|problem| problem.close);
     let mut response = response.unwrap_or_else(|problem| {
@@ -312,7 +315,7 @@ async fn serve_key(
     match *request.method {
         Method::PUT => data::put(front, key, request).await,
         Method::DELETE => data::delete(front, key, request).await,
-        _ => data::get(front, key, request.head).await,
+        _ => data::get(front, key, &request).await,
     }
 }
 
@@ -331,7 +334,7 @@ async fn dispatch(front: &Front, route: Route<'_>, request: Request<'_>) -> Resu
         Route::Changes { table } => crate::changes::follow(front, &table, &request).await,
         Route::Dashboard => Ok(dashboard::index(head)),
         Route::DashboardFile(name) => dashboard::file(name, head),
-        Route::History { table, key } => history::get(front, data::Keyed::parse(&table, key, query)?, head).await,
+        Route::History { table, key } => history::get(front, data::Keyed::parse(&table, key, query)?, &request).await,
         Route::FollowArchive => archive::follow(front, request).await,
         Route::Live => Ok(answer::text(LIVE)),
         Route::Ready => {

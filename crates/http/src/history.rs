@@ -4,8 +4,8 @@ use crate::{
     answer::{self, Participation, SiblingJson},
     data::Keyed,
     front::Front,
-    head::Head,
     problem::Problem,
+    request::Request,
     route, translate,
 };
 use actix_web::HttpResponse;
@@ -40,12 +40,14 @@ struct ReplacedJson<'a> {
     to: u64,
 }
 
-pub(crate) async fn get(front: &Front, key: Keyed, head: &Head<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn get(front: &Front, key: Keyed, request: &Request<'_>) -> Result<HttpResponse, Problem> {
     front.open()?;
+    let head = request.head;
     if key.query.resolve_lww {
         return Err(route::parameter("resolve", "a history shows all versions").into());
     }
     let deadline = front.clock().mono().after(front.read_timeout(head));
+    let _turn = request.admission(front, deadline).read(&key.target).await?;
     let (reply, pending) = Reply::pair();
     front.keys.history(AskHistory { target: key.target, consistency: head.consistency, deadline, reply });
     let answer = front.await_answer(deadline, pending).await?;

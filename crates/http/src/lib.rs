@@ -6,6 +6,7 @@
 
 #![allow(clippy::result_large_err, reason = "a problem is made once, for an answer that is about to be written")]
 
+mod admission;
 pub mod answer;
 mod archive;
 mod audit;

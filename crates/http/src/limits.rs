@@ -85,11 +85,9 @@ pub const BATCH_BYTES_MAX: usize = 16 << 20;
 pub const BATCH_IN_FLIGHT_MAX: usize = 64;
 /// Requests of one client's binary connections that coordinators hold at once: an eighth of what one of them can.
 pub const PIPELINED_PER_CLIENT: usize = 1_024;
-/// Batches and pages of a scan that one client has under way. Further ones wait, so that all threads are not busy with
-/// them while small requests of others wait.
+/// Batches that one client has under way. Further ones wait, because each takes several times the memory of its values.
 pub const BULK_PER_CLIENT: usize = 2;
-/// Bytes of one client's large writes under way; further ones wait. Other clients' writes wait behind them for the
-/// disk, 0.1 s at 100 MB/s.
+/// Bytes of one client's large writes under way; further ones wait, because a shard refuses what its commit log cannot take.
 pub const WRITE_BYTES_PER_CLIENT: u32 = 8 << 20;
 /// Largest write that counts as small.
 pub const SMALL_WRITE_BYTES: usize = kula_resources::limits::SMALL_BYTES;
@@ -108,5 +106,4 @@ pub const STOP_TIME_MAX: Duration = Duration::from_secs(10);
 
 const _: () = assert!(kula_types::limits::HTTP_KEY_BYTES_MAX * 3 < HEAD_BYTES_MAX);
 const _: () = assert!(kula_types::limits::VALUE_BYTES_MAX < BATCH_BYTES_MAX);
-const _: () = assert!(BULK_PER_CLIENT * 4 <= kula_coordinator::limits::SCANS_MAX);
 const _: () = assert!(BATCH_ANSWER_BYTES_MAX / 3 * 4 < kula_resources::limits::ANSWER_BYTES_MAX / 2);

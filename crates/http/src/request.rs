@@ -1,8 +1,10 @@
 //! A request for its handler: the head is parsed, the body is not read yet.
 
 use crate::{
+    admission::Admission,
     body::{self, SizeLimit},
     caller::Caller,
+    front::Front,
     head::Head,
     permission::Need,
     problem::Problem,
@@ -47,6 +49,11 @@ impl<'a> Request<'a> {
             (Need::Nothing | Need::Login | Need::Superuser(_) | Need::InHandler(..), _) => {}
         }
         Ok((body, memory))
+    }
+
+    pub(crate) fn admission<'f>(&self, front: &'f Front, deadline: kula_types::Mono) -> Admission<'f> {
+        let sender = kula_access::sender(self.caller.map(|caller| &*caller.principal), self.address);
+        Admission { front, sender, level: self.head.consistency, deadline }
     }
 
     /// Refuses a role that lacks the permission now.

@@ -5,6 +5,7 @@
 //! complete before its headers are sent, because they say how it ended.
 
 use crate::{
+    admission::{cost_of_values, end_turn},
     answer::{self, Participation, SiblingsJson},
     front::Front,
     problem::Problem,
@@ -23,6 +24,7 @@ use base64::{
 use bytes::Bytes;
 use kula_actor::Reply;
 use kula_kv::{Found, Scan, ScanAnswer, ScanEntry, Value};
+use kula_resources::cost::RANGES;
 use kula_types::PartitionKey;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use serde::Serialize;
@@ -72,14 +74,14 @@ fn limit_of(text: &str) -> Result<u32, Refusal> {
 }
 
 pub(crate) async fn page(front: &Front, table: &TableName<'_>, request: Request<'_>) -> Result<HttpResponse, Problem> {
-    let Request { query, head, share, .. } = request;
+    let Request { query, head, .. } = request;
     front.open()?;
     if head.if_match {
         return Err(Refusal::NotThereYet { what: "If-Match on a read" }.into());
     }
     let query = ScanQuery::parse(query)?;
     let deadline = front.clock().mono().after(front.read_timeout(head));
-    let _turn = share.bulk(front.clock(), deadline).await?;
+    let turn = request.admission(front, deadline).scan(&table.keyspace, &table.name).await?;
     let (reply, pending) = Reply::pair();
     front.keys.scan(Scan {
         keyspace: table.keyspace.to_string(),
@@ -91,7 +93,8 @@ pub(crate) async fn page(front: &Front, table: &TableName<'_>, request: Request<
         deadline,
         reply,
     });
-    let page = front.await_answer(deadline, pending).await?;
+    let cost = |page: &ScanAnswer| Some(RANGES + cost_of_values(page.entries.iter().map(|entry| &entry.found)));
+    let page = end_turn(turn, front.await_answer(deadline, pending).await, cost)?;
     Ok(response(&page, &query))
 }
 

@@ -1,8 +1,7 @@
 //! Bounds the expensive requests of each client, so that a client that sends many of them delays only itself.
 //!
-//! Small requests need a bound only where they are pipelined: HTTP has one under way on each connection. One batch, one
-//! page of a scan or one large value costs as much as hundreds of small requests, so a client may have only few of
-//! these under way.
+//! Small requests need a bound only where they are pipelined: HTTP has one under way on each connection. A batch or a large
+//! value takes much memory, which turns (`admission`) hardly bound while a client is alone, so it may have only few of them under way.
 
 use crate::{
     limits,
@@ -54,7 +53,7 @@ impl Share {
         }
     }
 
-    /// Waits until the client may start a further batch or page.
+    /// Waits until the client may start a further batch.
     pub async fn bulk(&self, clock: &dyn Clock, deadline: Mono) -> Result<SemaphorePermit<'_>, Problem> {
         within(clock, deadline, self.bulk.acquire()).await
     }

@@ -1,6 +1,7 @@
 //! Handlers for typed values: counters, sets, flags, maps and carts (`docs/reference/http.md`, "Typed values").
 
 use crate::{
+    admission::{Admission, end_turn},
     answer::{self, Participation},
     body::SizeLimit,
     data::check_write,
@@ -16,12 +17,13 @@ use actix_web::{
     HttpResponse,
     http::{Method, header::HeaderValue},
 };
-use kula_coordinator::{Applied, RowsAnswer, WriteAnswer};
+use kula_coordinator::{AnswerCost, Applied, RowsAnswer, WriteAnswer};
 use kula_crdt::{
     CrdtError, Listed, Operation, Options, PageQuery, Target,
     limits::{BODY_BYTES_MAX, PAGE_ELEMENTS, PAGE_ELEMENTS_MAX},
 };
 use kula_operator::codes;
+use kula_resources::{Kind, Turn, cost};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -64,6 +66,10 @@ impl Named {
         Ok(Named { target: Target { table: front.crdts.table(&table.keyspace, &table.name)?, key }, after, limit })
     }
 
+    async fn turn<'f>(&self, admission: Admission<'f>, kind: Kind, cost: Option<u64>) -> Result<Turn<'f>, Problem> {
+        admission.take(Some(&self.target.table), Some(&self.target.key), kind, cost).await
+    }
+
     fn page(&self) -> PageQuery<'_> {
         PageQuery { after: self.after.as_deref(), limit: self.limit.unwrap_or(PAGE_ELEMENTS) }
     }
@@ -80,17 +86,21 @@ pub(crate) async fn serve(
     request: Request<'_>,
 ) -> Result<HttpResponse, Problem> {
     let named = Named::parse(front, table, key, request.query)?;
-    if request.method.is_safe() { get(front, &named, request.head).await } else { write(front, named, request).await }
+    if request.method.is_safe() { get(front, &named, &request).await } else { write(front, named, request).await }
 }
 
-async fn get(front: &Front, named: &Named, head: &Head<'_>) -> Result<HttpResponse, Problem> {
+async fn get(front: &Front, named: &Named, request: &Request<'_>) -> Result<HttpResponse, Problem> {
+    let head = request.head;
     if head.if_match {
         return Err(Refusal::NotThereYet { what: "If-Match on a read" }.into());
     }
     if head.context.is_some() {
         return Err(Refusal::Header { name: "Kula-Context", accepts: "for changes of a typed value only" }.into());
     }
-    let found = front.crdts.read(&named.target, named.page(), read_options(front, head)).await?;
+    let options = read_options(front, head);
+    let turn = named.turn(request.admission(front, options.deadline), Kind::Read, None).await?;
+    let found = front.crdts.read(&named.target, named.page(), options).await;
+    let found = end_turn(turn, found, |found| Some(found.read.cost()))?;
     let (kind, context) = (named.target.table.kind.as_str(), Some(found.context.as_str()));
     let body = ValueJson { key: None, kind, value: &found.page.value, context, next: found.page.next.as_deref() };
     let mut response = with_replicas(answer::json(&body), &found.read);
@@ -128,8 +138,10 @@ async fn write(front: &Front, named: Named, mut request: Request<'_>) -> Result<
     };
     let options = Options { level: head.consistency, deadline: front.clock().mono().after(front.write_timeout(head)) };
     let _room = share.write(bytes, front.clock(), options.deadline).await?;
-    let written = front.crdts.apply(named.target, operation, head.context, head.idempotency_key, options).await?;
-    let WriteAnswer { acked, rf, hinted, guests, replicas, timing, .. } = written;
+    let cost = Some(cost::of_write(1, bytes));
+    let turn = named.turn(request.admission(front, options.deadline), Kind::Write, cost).await?;
+    let written = front.crdts.apply(named.target, operation, head.context, head.idempotency_key, options).await;
+    let WriteAnswer { acked, rf, hinted, guests, replicas, timing, .. } = end_turn(turn, written, |_| None)?;
     Ok(answer::written(&kula_kv::WriteAnswer { acked, rf, hinted, guests, context: None, replicas, timing }))
 }
 
@@ -141,7 +153,10 @@ pub(crate) async fn history(
     request: Request<'_>,
 ) -> Result<HttpResponse, Problem> {
     let named = Named::parse(front, table, key, request.query)?;
-    let (entries, read) = front.crdts.history(&named.target, named.page(), read_options(front, request.head)).await?;
+    let options = read_options(front, request.head);
+    let turn = named.turn(request.admission(front, options.deadline), Kind::Read, None).await?;
+    let history = front.crdts.history(&named.target, named.page(), options).await;
+    let (entries, read) = end_turn(turn, history, |(_, read)| Some(read.cost()))?;
     let mut stored = Vec::new();
     kula_lattice::codec::encode_partition(&read.partition, &mut stored);
     let kind = named.target.table.kind.as_str();
@@ -154,8 +169,9 @@ pub(crate) async fn list(front: &Front, table: &TableName<'_>, request: Request<
     front.open()?;
     let query = ScanQuery::parse(request.query)?;
     let (table, options) = (front.crdts.table(&table.keyspace, &table.name)?, read_options(front, request.head));
-    let _turn = request.share.bulk(front.clock(), options.deadline).await?;
-    let listing = front.crdts.list(&table, query.after.clone(), query.limit as usize, options).await?;
+    let turn = request.admission(front, options.deadline).take(Some(&table), None, Kind::Scan, None).await?;
+    let listing = front.crdts.list(&table, query.after.clone(), query.limit as usize, options).await;
+    let listing = end_turn(turn, listing, |listing| Some(cost::RANGES + listing.values.len() as u64 / 4))?;
     let lines = listing.values.iter().map(|Listed { key, page }| ValueJson {
         key: Some(KeyJson::of(key, query.keys.encoding)),
         kind: table.kind.as_str(),

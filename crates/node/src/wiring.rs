@@ -144,12 +144,13 @@ pub async fn assemble(
     base.registry.tunables().short_pages.set(config.cql.short_pages);
     base.registry.tunables().force_removals.set(config.schema.force_removals);
     base.registry.tunables().statement_timeout.set(config.cql.statement_timeout);
-    base.guardrails.store(Arc::new(config.guardrails.clone()));
     for (_, warning) in config.doubts() {
         slog::warn!(base.log, "{warning}"; "event" => "doubtful_setting");
     }
     let (registry, guardrails) = (base.registry.clone(), base.guardrails.clone());
     let tuner = NodeTuner { started_with: config.clone(), registry, observer, guardrails, log: options.log.clone() };
+    tuner.store_guardrails(config.guardrails.clone());
+    tuner.set_turns(config);
 
     let cluster = cluster(&mut base, config, port, &identity, storage.ages.clone(), files.control)?;
     let replication = replication(&mut base, config, &cluster, storage, files.repair)?;
@@ -159,6 +160,7 @@ pub async fn assemble(
     let Cluster { peers, gossip, control, .. } = &cluster;
     let settings = layers::settings(&mut base, peers, gossip, control, Arc::new(tuner), files.settings);
     kula_operator::watch_settings(&operator, settings);
+    operator.watch_load(replication.coordinators.clone(), base.log.new(slog::o!("actor" => "operator")));
     let AccessHandles { access, store } = access(&mut base, config, &cluster, files.roles, operator.clone())?;
     let backups = backups(&mut base, config, &cluster, &replication, store, operator.clone());
     let feeds = feeds(&mut base, &cluster, &replication);

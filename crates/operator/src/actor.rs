@@ -9,12 +9,14 @@ use crate::{
     diagnostics::AskDiagnostics,
     followers::AskFollowers,
     gather, limits,
+    load::AskLoad,
     queries::{AskQueries, CancelQueries, DisconnectClients},
     settings::AskSettings,
     tasks::{ListSnapshots, RemoveOne, Start, SteerOne, TaskList},
 };
 use actix::prelude::{Actor, ActorFutureExt, AsyncContext, Handler, WrapFuture};
 use kula_actor::{ActorThread, ChildSpec, KulaContext, MailboxConfig, OnPanic, Reply, Subscriber, child, supervised};
+use kula_clock::Clock;
 use kula_transport::{Inbound, InboundBatch};
 use kula_wire::{
     Service,
@@ -129,6 +131,9 @@ impl OperatorActor {
             let answer =
                 async move { reply.send(gather::encoded(&operator.own_built_views().await.unwrap_or_default())) };
             ctx.spawn(answer.into_actor(self));
+        } else if inbound.read::<AskLoad>().is_ok() {
+            let (operator, reply) = (self.operator.clone(), inbound.reply_of::<AskLoad>());
+            ctx.spawn(async move { reply.send(gather::encoded(&operator.own_load().await)) }.into_actor(self));
         } else if inbound.read::<AskDiagnostics>().is_ok() {
             let (operator, reply) = (self.operator.clone(), inbound.reply_of::<AskDiagnostics>());
             ctx.spawn(async move { reply.send(operator.own_diagnostics().await) }.into_actor(self));
@@ -164,6 +169,14 @@ impl OperatorActor {
         }));
     }
 
+    fn tick_turns(&mut self, ctx: &mut KulaContext<Self>) {
+        ctx.run_later(self.operator.clock().mono().until_tick(kula_resources::limits::TURNS_TICK), Self::tick_turns);
+        if self.operator.tick_turns() {
+            let operator = self.operator.clone();
+            ctx.spawn(async move { operator.look_for_neighbours().await }.into_actor(self));
+        }
+    }
+
     fn take_newcomers(&mut self, ctx: &mut KulaContext<Self>) {
         ctx.run_later(limits::NEWCOMERS_EVERY, Self::take_newcomers);
         if self.is_taking || !self.operator.has_newcomers_to_take() {
@@ -181,6 +194,7 @@ impl Actor for OperatorActor {
 
     fn started(&mut self, ctx: &mut Self::Context) {
         ctx.run_later(limits::UNUSED_EVERY, Self::remove_unused_settings);
+        self.tick_turns(ctx);
         if self.operator.parts().auto_commit {
             self.take_newcomers(ctx);
         }

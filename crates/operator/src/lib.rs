@@ -23,6 +23,7 @@ mod fixture;
 mod followers;
 mod gather;
 pub mod limits;
+pub mod load;
 mod master_keys;
 mod newcomers;
 mod operator;

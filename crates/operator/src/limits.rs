@@ -115,3 +115,13 @@ pub const KEYS_PAUSE: Duration = Duration::from_millis(50);
 
 /// Time for which `/healthz/replica` repeats its answer. Anybody may probe, and an answer can cost a question to each member.
 pub const PROBE_KEPT: Duration = Duration::from_secs(1);
+
+/// Clients that a node tells its load by, and the entries of each list of the cluster's load.
+pub(crate) const LOAD_CLIENTS_MAX: usize = 256;
+pub(crate) const LOAD_ROWS_MAX: usize = 100;
+/// Mean wait for a turn from which a client counts as the cause of an overload. Bursts cause shorter waits.
+pub(crate) const OVERLOAD_WAIT: Duration = Duration::from_millis(20);
+/// Shortest interval between two log lines about an overload.
+pub(crate) const OVERLOAD_LOGGED_EVERY: Duration = Duration::from_secs(30);
+/// Cost a second, in small requests, from which a client that is alone at a node may disturb those of other nodes.
+pub(crate) const BUSY_COST_MIN: f64 = 100.0;

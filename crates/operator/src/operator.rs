@@ -93,6 +93,7 @@ pub struct Operator {
     pub(crate) is_restoring: Arc<std::sync::OnceLock<crate::findings::IsRestoring>>,
     pub(crate) footprints: Arc<Mutex<crate::usage::KnownFootprints>>,
     pub(crate) probed: Arc<crate::stopping::Probed>,
+    pub(crate) load: Arc<crate::load::LoadWatch>,
     pub(crate) started: Mono,
     build: crate::Build,
 }
@@ -128,6 +129,7 @@ impl Operator {
             is_restoring: Arc::default(),
             footprints: Arc::default(),
             probed: Arc::default(),
+            load: Arc::default(),
             started,
             build: crate::Build::default(),
         };
@@ -198,13 +200,16 @@ impl Operator {
         let ring = parts.ring.load();
         let membership = parts.gossip.membership().load();
         let views = join(parts.view(limits::PART_TIMEOUT), self.ask_all(&ring, &membership));
-        let ((mine, others), tasks::Unfinished { tasks, incomplete, moves }, ((findings, many_sstables), overdue)) =
-            join3(
-                views,
-                self.unfinished(),
-                join(join(self.findings(), self.sstable_warnings()), self.overdue_warning()),
-            )
-            .await;
+        let (
+            (mine, others),
+            tasks::Unfinished { tasks, incomplete, moves },
+            ((findings, many_sstables), (overdue, of_load)),
+        ) = join3(
+            views,
+            self.unfinished(),
+            join(join(self.findings(), self.sstable_warnings()), join(self.overdue_warning(), self.load_warnings())),
+        )
+        .await;
         let schema = parts.schema.load();
         let twins = schema.twins().map(|(keyspace, table)| {
             format!("table {keyspace}.{table} lost its name to one made later; it keeps its data under this name")
@@ -240,7 +245,7 @@ impl Operator {
             ..survey.status()
         };
         self.add_findings(&mut status, findings, may_read);
-        status.warnings.extend(many_sstables);
+        status.warnings.extend(many_sstables.into_iter().chain(of_load));
         if status.verdict == crate::Level::Ok && crate::certificates::has_expired(&membership, now) {
             let sentence = "a node's certificate has expired: it is cut off once its links break".into();
             let code = Some(crate::codes::CERTIFICATE_EXPIRED.code);

@@ -216,6 +216,12 @@ impl Ring {
         self.format >= 7
     }
 
+    /// Whether a changed setting may have a value above 64 bytes.
+    #[doc(hidden)]
+    pub fn has_long_settings(&self) -> bool {
+        self.format >= 7
+    }
+
     /// Checks the facts and builds the lookup tables.
     pub fn new(facts: RingFacts) -> Result<Ring, RingValueError> {
         Ring::with_replacements(facts, Replacements::default())

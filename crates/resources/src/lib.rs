@@ -1,4 +1,4 @@
-//! The resources that a node's parts share: memory, client connections, and the time that clients leave for background work.
+//! The resources that a node's parts share: memory, client connections, turns, and the time that clients leave for background work.
 
 mod connections;
 #[doc(hidden)]
@@ -6,6 +6,7 @@ pub mod courtesy;
 pub mod limits;
 mod memory;
 mod pacer;
+mod partitions;
 mod rate;
 mod turns;
 
@@ -14,5 +15,6 @@ pub use memory::{
     Account, AccountReport, Accounts, Buffer, ClientMemory, Grant, Memory, MemoryPlan, Size, freed, large_read,
 };
 pub use pacer::{Pacer, Work, has_p99_risen, is_strained, sum};
+pub use partitions::{PartitionLimit, PartitionLimits};
 pub use rate::RateLimiter;
-pub use turns::{Sender, Turn, Turns};
+pub use turns::{Counts, Demand, Flow, FlowLoad, Kind, Sender, Turn, Turns, cost};

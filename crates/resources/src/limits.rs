@@ -49,3 +49,31 @@ pub(crate) const REST: Duration = Duration::from_micros(800);
 /// at which 2 TB take three days.
 pub const FLOOR_DOUBLES_EVERY: Duration = Duration::from_secs(300);
 pub const FLOOR_DOUBLINGS: u64 = 4;
+
+/// Small requests that run at once for each request thread, by default. They take a few milliseconds, and fill the batches
+/// of the commit log and of the links.
+pub const TURNS_DEFAULT: u64 = 64;
+/// Most of the budget that one request holds, whatever its cost. It can keep only one thread busy, which needs two at a time.
+pub(crate) const HELD_MAX: u64 = 32;
+/// Factor of the budget for a client that is alone. Six of its largest pages then run on each request thread.
+pub(crate) const ALONE_FACTOR: u64 = 3;
+/// Eighths of a small request that a read or write by key of such a client holds. By default 768 then run on each request thread,
+/// which leaves room in the coordinator's mailbox for a newcomer.
+pub(crate) const HELD_ALONE: u64 = 2;
+/// Requests to other data centres that hold as much as one local request, because they spend their time on the way.
+pub(crate) const FAR_FACTOR: u64 = 8;
+/// Cost for which a client that begins to wait may have to let others go first: that of the largest request. Requests within
+/// its share add to its debt without a bound.
+pub(crate) const DEBT_MAX: u64 = 4_096;
+/// Assumed cost of a flow's reads until its first answer.
+pub(crate) const FIRST_ESTIMATE: u64 = 8;
+/// Interval of `Turns::tick`.
+pub const TURNS_TICK: Duration = Duration::from_secs(1);
+/// Ticks of one window of the clients' counts, which cover the current window and the one before.
+pub(crate) const WINDOW_TICKS: u32 = 5;
+/// Ticks without a request after which a client no longer counts as a neighbour. Its counts are empty by then.
+pub(crate) const IDLE_TICKS_MAX: u32 = 2 * WINDOW_TICKS;
+/// Flows above which one is forgotten after a single idle tick. Each takes about 400 bytes.
+pub(crate) const FLOWS_MAX: usize = 16_384;
+/// Time for which a partition with a rate saves up its requests.
+pub(crate) const PARTITION_BURST: Duration = Duration::from_secs(1);

@@ -71,6 +71,10 @@ impl<'a> Caller<'a> {
         &self.shared.config.http.front
     }
 
+    pub fn sender(&self, role: Option<&Principal>) -> kula_http::common::Sender {
+        kula_access::sender(role, self.address)
+    }
+
     /// A password goes before a certificate, as in HTTP.
     async fn log_in(&mut self, login: Option<Login>, certificate: Option<ClientCertificate>) -> Result<(), Problem> {
         let Some(access) = &self.front().access else { return Ok(self.slot.admit(false)?) };

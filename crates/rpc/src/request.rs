@@ -2,10 +2,10 @@
 
 use crate::{connection::Received, limits, login::Caller};
 use bytes::Bytes;
-use kula_access::{Permission, Resource};
+use kula_access::{Permission, Principal, Resource};
 use kula_access_log::Use;
 use kula_actor::Reply;
-use kula_http::common::{self, Participation, Problem, Refusal};
+use kula_http::common::{self, Admission, Participation, Problem, Refusal, cost_of_values, end_turn};
 use kula_kv::{Change, Found, Read, ReadAnswer, Target, Write};
 use kula_types::Consistency;
 use kula_wire::{
@@ -68,18 +68,24 @@ async fn authorized(
     let record = |role| front.access_log.record(caller.client(role), data_use, &[table], || name);
     let Some(access) = &front.access else {
         record(None)?;
-        return carry_out(caller, request, deadline_ms).await;
+        return carry_out(caller, None, request, deadline_ms).await;
     };
     let principal = caller.resume(access)?;
-    let permit = access.admit(&principal, || body_bytes)?;
+    let count = |_: &_| front.keys.coordinators().turns().count_refusal(caller.sender(Some(&principal)), None);
+    let permit = access.admit(&principal, || body_bytes).inspect_err(count)?;
     access.decide_unmasked(&principal, permission, table)?;
     record(Some(&principal))?;
-    let served = carry_out(caller, request, deadline_ms).await?;
+    let served = carry_out(caller, Some(&principal), request, deadline_ms).await?;
     access.charge(&permit, || value_bytes(&served));
     Ok(served)
 }
 
-async fn carry_out(caller: &Caller<'_>, request: Request, deadline_ms: u32) -> Result<Served, Problem> {
+async fn carry_out(
+    caller: &Caller<'_>,
+    role: Option<&Principal>,
+    request: Request,
+    deadline_ms: u32,
+) -> Result<Served, Problem> {
     let (front, share) = (caller.front(), caller.slot.share());
     front.open()?;
     let Request { keyspace, table, key, consistency, context, operation } = request;
@@ -87,12 +93,15 @@ async fn carry_out(caller: &Caller<'_>, request: Request, deadline_ms: u32) -> R
     let consistency = consistency.parse::<Consistency>().map_err(Refusal::from)?;
     let timeout = (deadline_ms > 0).then(|| common::timeout(Some(deadline_ms.into()))).transpose()?;
     let deadline_or = |default| front.clock().mono().after(timeout.unwrap_or(default));
+    let admission = |deadline| Admission { front, sender: caller.sender(role), level: consistency, deadline };
     let (change, WriteOptions { idempotency_key, timestamp_micros, ttl_seconds }) = match operation {
         Operation::Get => {
             let (deadline, (reply, pending)) = (deadline_or(front.keys.coordinators().read_timeout()), Reply::pair());
             let _permit = share.pipelined(front.clock(), deadline).await?;
+            let turn = admission(deadline).read(&target).await?;
             front.keys.read(Read { target, context, resolve_lww: false, consistency, deadline, reply });
-            return front.await_answer(deadline, pending).await.map(shown);
+            let answer = front.await_answer(deadline, pending).await;
+            return end_turn(turn, answer, |answer| Some(cost_of_values([&answer.found]))).map(shown);
         }
         Operation::Put(Value { bytes, content_type }, options) => {
             content_type.as_ref().map(|text| common::content_type(text.as_bytes())).transpose()?;
@@ -109,8 +118,9 @@ async fn carry_out(caller: &Caller<'_>, request: Request, deadline_ms: u32) -> R
     let ttl = ttl_seconds.map(|seconds| common::ttl(Some(seconds))).transpose()?;
     let (deadline, (reply, pending)) = (deadline_or(front.keys.coordinators().write_timeout()), Reply::pair());
     let _permit = share.pipelined(front.clock(), deadline).await?;
+    let turn = admission(deadline).write(&target, &change).await?;
     front.keys.write(Write { target, change, context, timestamp, ttl, idempotency_key, consistency, deadline, reply });
-    let answer = front.await_answer(deadline, pending).await?;
+    let answer = end_turn(turn, front.await_answer(deadline, pending).await, |_| None)?;
     Ok(Served { acked_by: Participation::of_write(&answer).acked_by(), context: answer.context, ..Served::default() })
 }
 

@@ -101,8 +101,11 @@ impl Changes {
 
     /// Whether changes from a peer or a file keep the limits.
     pub(crate) fn is_sound(&self) -> bool {
-        let is_short = |text: &String| text.len() <= limits::TEXT_BYTES_MAX;
+        let is_short = |value: &String| value.len() <= limits::VALUE_BYTES_MAX;
         self.0.len() <= limits::ENTRIES_MAX
-            && self.0.iter().all(|((key, _), entry)| is_short(key) && entry.value.iter().all(is_short))
+            && self
+                .0
+                .iter()
+                .all(|((key, _), entry)| key.len() <= limits::TEXT_BYTES_MAX && entry.value.iter().all(is_short))
     }
 }

@@ -81,17 +81,26 @@ impl Settings {
 
     fn checked(&self, edits: &[(String, Option<String>)]) -> Result<Edits, SettingsError> {
         let refused = |why: String| SettingsError::Refused { why, next: "kula config set --help".into() };
+        let (value_max, until) = match self.shared.parts.ring.load().has_long_settings() {
+            true => (limits::VALUE_BYTES_MAX, ""),
+            false => (limits::TEXT_BYTES_MAX, " until `kula upgrade finalize`"),
+        };
         let mut checked = Edits::new();
         for (key, value) in edits {
-            if value.iter().chain([key]).any(|text| text.len() > limits::TEXT_BYTES_MAX) {
-                return Err(refused(format!("a key or a value has at most {} bytes", limits::TEXT_BYTES_MAX)));
+            if key.len() > limits::TEXT_BYTES_MAX {
+                return Err(refused(format!("a key has at most {} bytes", limits::TEXT_BYTES_MAX)));
+            }
+            if value.as_ref().is_some_and(|value| value.len() > value_max) {
+                return Err(refused(format!("a value has at most {value_max} bytes{until}")));
             }
             if value.as_ref().is_some_and(|value| value.contains(char::is_control)) {
                 return Err(refused(format!("the value of `{}` has a control character", key.escape_debug())));
             }
             let (key, value) = self.tuner().check(key, value.as_deref())?;
-            if value.as_ref().is_some_and(|value| value.len() > limits::TEXT_BYTES_MAX) {
-                return Err(refused(format!("the value of `{key}` is too precise; round it")));
+            if value.as_ref().is_some_and(|value| value.len() > value_max) {
+                return Err(refused(format!(
+                    "the value of `{key}` takes over {value_max} bytes{until}; round or shorten it"
+                )));
             }
             if checked.insert(key.clone(), value).is_some() {
                 return Err(refused(format!("`{key}` is named twice")));

@@ -178,6 +178,14 @@ pub const TOKEN_SLOT_BITS: u32 = 8;
 pub const OVERLAP_SLOWS: usize = 32;
 /// Number of SSTables over one token from which writes are refused until merges have caught up.
 pub const OVERLAP_REFUSES: usize = 64;
+/// The same for tables that write little, whose writes are not delayed. They cause few flushes by themselves.
+pub(crate) const OVERLAP_REFUSES_LIGHT: usize = 2 * OVERLAP_REFUSES;
+/// A table writes little if a second of its writes takes at most this part (1/64) of the memtable at which a shard flushes.
+pub(crate) const LIGHT_TABLE_SHARE: usize = 64;
+/// Such tables may exceed the bounds of memory by this part (1/4) of that memtable, which lasts them 16 s.
+pub(crate) const LIGHT_SPARE_SHARE: usize = 4;
+/// Part (1/16) of the commit log that is kept for them.
+pub(crate) const LIGHT_LOG_SHARE: u64 = 16;
 /// Longest delay of an acknowledgement, just below `OVERLAP_REFUSES`. Far below the deadline of a request.
 pub const ACK_DELAY_MAX: Duration = Duration::from_millis(200);
 

@@ -30,6 +30,7 @@ mod shard_scripts;
 mod surveys;
 mod waiting_read;
 mod waiting_siblings;
+mod write_rates;
 mod writes;
 
 use crate::{

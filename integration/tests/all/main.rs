@@ -81,6 +81,7 @@ mod logs;
 mod masks;
 mod migrate;
 mod namespaces;
+mod neighbours;
 mod overload;
 mod released;
 mod restore_meaning;

@@ -15,7 +15,7 @@ use std::{
 };
 
 /// The only earlier release that CI builds.
-const LAST_RELEASE: &str = "8346dd5a";
+pub const LAST_RELEASE: &str = "8346dd5a";
 
 /// The binary of an earlier commit. None at a level that does not build it, which lists the test as skipped.
 pub fn released(commit: &str) -> Option<PathBuf> {

@@ -30,6 +30,8 @@ pub(super) struct Budget {
     continued_reads: usize,
     /// As `Reader::takes_short_pages`.
     pub may_end_early: bool,
+    /// The page size that its guardrail sees. As in Cassandra that is 0 for rows whose `LIMIT` fits one page.
+    pub guarded_page_size: usize,
 }
 
 impl Budget {
@@ -46,7 +48,10 @@ impl Budget {
         let of_partition = limit(plan.per_partition_limit.as_deref(), "PER PARTITION LIMIT", context)?;
         let of_partition = if plan.is_distinct { 1 } else { of_partition };
         let page_size = page_size.filter(|size| *size > 0).map(|size| size as usize);
-        let whole = |of_partition| Budget { of_result: usize::MAX, of_partition, rows, ..Budget::default() };
+        let is_grouped = !matches!(plan.grouping, Grouping::None);
+        let guarded_page_size = page_size.filter(|size| is_grouped || of_result > *size).unwrap_or(0);
+        let whole =
+            |of_partition| Budget { of_result: usize::MAX, of_partition, rows, guarded_page_size, ..Budget::default() };
         Ok(match (&plan.grouping, &plan.order) {
             (Grouping::All, _) => (whole(of_partition), Sink::Direct),
             (_, Order::Nearest(_)) if of_result > NEAREST_ROWS_MAX => {
@@ -71,12 +76,6 @@ impl Budget {
     /// Rows that the page still has room for.
     pub fn rows_missing(&self) -> usize {
         self.of_result.min(self.end_of_page.unwrap_or(usize::MAX)).saturating_sub(self.rows)
-    }
-
-    /// The page size that its guardrail sees. As in Cassandra that is 0 for rows whose `LIMIT` fits one page.
-    pub fn guarded_page_size(plan: &Plan, context: Context, page_size: Option<u32>) -> Result<usize, Refusal> {
-        let (rows, page_size) = (limit(plan.limit.as_deref(), "LIMIT", context)?, page_size.unwrap_or(0) as usize);
-        Ok(if rows <= page_size && matches!(plan.grouping, Grouping::None) { 0 } else { page_size })
     }
 
     /// Whether the result has reached its `LIMIT`.

@@ -1,7 +1,6 @@
 //! Carries a plan out: the reads that fill one page.
 
 use super::{
-    budget::Budget,
     collector::Collector,
     plan::{Access, Order, Plan},
     position::{NoPosition, Position},
@@ -92,10 +91,10 @@ impl Plan {
         };
         let key_count = if let Partitions::Named(keys) = &partitions { keys.len() } else { 1 };
         check_count(key_count.saturating_mul(slices.len()))?;
-        let page_size = Budget::guarded_page_size(self, context, request.page_size)?;
         let mut page = Collector::new(self, request, before.as_ref(), key_count > 1)?;
         if !matches!(self.table.source, Source::Virtual) {
-            let extent = PageExtent { partitions: key_count, slices: slices.len(), page_size };
+            let extent =
+                PageExtent { partitions: key_count, slices: slices.len(), page_size: page.budget.guarded_page_size };
             reader.check_extent(extent).map_err(SelectError::Read)?;
         }
         page.budget.may_end_early = reader.takes_short_pages();

@@ -17,12 +17,12 @@ use crate::{
 };
 use kula_actor::Reply;
 use kula_coordinator::{
-    Cancellation, Change, ClientDate, CoordinatorError, Coordinators, Counted, IndexSearch, KeyRead, KeyWrite,
-    KeysScan, ReadAnswer, ReadForm, RowSelection, RowsAnswer, RowsScan, ScanAnswer, ScanPosition, ScanRowsAnswer,
-    SearchAnswer, Tombstones,
+    AnswerCost, Cancellation, Change, ClientDate, CoordinatorError, Coordinators, Counted, IndexSearch, KeyRead,
+    KeyWrite, KeysScan, ReadAnswer, ReadForm, RowSelection, RowsAnswer, RowsScan, ScanAnswer, ScanPosition,
+    ScanRowsAnswer, SearchAnswer, Tombstones,
 };
 use kula_crdt::{Request, Target};
-use kula_resources::{Sender, Turn, Turns};
+use kula_resources::{Kind, cost};
 use kula_schema::{BatchOutline, Table};
 use kula_types::{Consistency, Mono, PartitionKey, Timestamp};
 use std::{
@@ -121,12 +121,16 @@ impl<'a> Cluster<'a> {
 
     /// Refuses a page that has passed too many tombstones. As in Cassandra, that is a read failure for any role.
     pub(super) fn check_tombstones(&self) -> Result<(), ErrorMessage> {
-        let Some(count) = self.tombstones.map(Cell::get).filter(|count| *count > 0) else { return Ok(()) };
-        let Some(breach) = self.connection.shared.parts.guardrails.peek().of_tombstones(count) else { return Ok(()) };
+        let Some(breach) = self.too_many_tombstones() else { return Ok(()) };
         self.request.inspect(|request| drop(request.report(&breach)));
         let replicas = protocol::ReplicaCount { consistency: self.consistency, received: 0, required: 1 };
         let kind = protocol::ErrorKind::ReadFailure { replicas, failures: Vec::new(), has_data: false };
         Err(failure::error(kind, breach, &kula_operator::codes::GUARDRAIL))
+    }
+
+    fn too_many_tombstones(&self) -> Option<crate::guardrails::Breach> {
+        let count = self.tombstones.map(Cell::get).filter(|count| *count > 0)?;
+        self.connection.shared.parts.guardrails.peek().of_tombstones(count)
     }
 
     /// Whether changes are taken whatever their timestamps.
@@ -151,6 +155,7 @@ impl<'a> Cluster<'a> {
         timestamp: Option<ClientDate>,
         epoch: Option<u32>,
     ) -> Result<(), Failure> {
+        let cost = cost::of_write(write.changes.len(), write.bytes());
         let PartitionWrite { table, key, changes } = write;
         let change = Change::Rows(changes);
         let traced = self.trace.map(|trace| (trace, table.clone()));
@@ -159,7 +164,7 @@ impl<'a> Cluster<'a> {
             (write.timestamp, write.epoch, write.wants_reports) = (timestamp, epoch, self.trace.is_some());
             self.coordinators().write_key(write);
         };
-        let answer = self.ask(self.coordinators().write_timeout(), send).await;
+        let answer = self.ask(Kind::Write, cost, self.coordinators().write_timeout(), send).await;
         if let Some((trace, table)) = traced {
             trace.note("write", &table, answer.as_ref().map(|answer| (answer.timing, &answer.replicas[..])));
         }
@@ -174,28 +179,33 @@ impl<'a> Cluster<'a> {
             let deletes = PartitionWrite { table: target.table.clone(), key: target.key.clone(), changes };
             Box::pin(Cluster { date: None, ..*self }.write_at(deletes, self.level)).await?;
         }
-        let _turn = self.connection.turns.acquire().await;
+        let admitted = self.admit(Kind::Write, Some(1), self.coordinators().write_timeout()).await;
+        let admitted = admitted.map_err(|failure| if has_deletes { failure.after_a_write() } else { failure })?;
         let deadline = self.deadline(self.coordinators().write_timeout());
         let traced = self.trace.map(|trace| (trace, target.table.clone()));
         let request = Request { target, operation, context: None, op_id: None, level: self.level };
         let answer = self.connection.shared.parts.crdts.carry_out(request, deadline, traced.is_some()).await;
         let answer =
             answer.map_err(|error| self.or_time_limit(if has_deletes { error.after_a_write() } else { error }.into()));
+        admitted.end(&answer, |_| None);
         if let Some((trace, table)) = traced {
             trace.note("write", &table, answer.as_ref().map(|answer| (answer.timing, &answer.replicas[..])));
         }
         answer.map(drop)
     }
 
-    /// Sends one request once the connection has a turn. The deadline counts from then.
+    /// Sends one request once its client has a turn. The deadline counts from then.
     pub(super) async fn ask<T: Send + 'static>(
         &self,
+        kind: Kind,
+        cost: u64,
         timeout: Duration,
         send: impl FnOnce(Mono, CoordinatorReply<T>),
     ) -> Result<T, Failure> {
-        // The semaphore is never closed.
-        let _turn = self.connection.turns.acquire().await;
-        self.send(timeout, send).await
+        let admitted = self.admit(kind, Some(cost), timeout).await?;
+        let answer = self.send(timeout, send).await;
+        admitted.end(&answer, |_| None);
+        answer
     }
 
     async fn send<T: Send + 'static>(
@@ -208,15 +218,22 @@ impl<'a> Cluster<'a> {
         answer.await.map_err(|_| Failure::Lost)?.map_err(|error| self.or_time_limit(error.into()))
     }
 
-    /// As `ask`, unless nobody waits for the rows any more.
-    async fn read<T: Send + 'static>(&self, send: impl FnOnce(Mono, CoordinatorReply<T>)) -> Result<T, Failure> {
+    /// As `ask`, unless nobody waits for the rows any more. Without a `cost`, that of the answer counts.
+    async fn read<T: AnswerCost + Send + 'static>(
+        &self,
+        kind: Kind,
+        cost: Option<u64>,
+        send: impl FnOnce(Mono, CoordinatorReply<T>),
+    ) -> Result<T, Failure> {
         // The client may leave while its read waits for a turn.
-        let _turn = self.connection.turns.acquire().await;
+        let admitted = self.admit(kind, cost, self.coordinators().read_timeout()).await?;
         if self.connection.is_closed.get() {
             return Err(Failure::ClientGone);
         }
         self.check_time()?;
-        self.send(self.coordinators().read_timeout(), send).await
+        let answer = self.send(self.coordinators().read_timeout(), send).await;
+        admitted.end(&answer, |answer| cost.is_none().then(|| answer.cost()));
+        answer
     }
 
     /// Reads a page of a scan. With `is_of_own_copy`, the scan lists only this node's data.
@@ -236,8 +253,7 @@ impl<'a> Cluster<'a> {
             (scan.columns, scan.cancellation) = (columns.cloned(), self.cancellation());
             self.coordinators().list_rows(scan);
         };
-        let _turn = self.turn_to_scan().await?;
-        let answer = self.read(send).await.map(|answer| self.count(answer));
+        let answer = self.read(Kind::Scan, None, send).await.map(|answer| self.count(answer));
         if let Some(trace) = self.trace {
             trace.note("scan", table, answer.as_ref().map(|answer| (answer.timing, &[][..])));
         }
@@ -246,27 +262,15 @@ impl<'a> Cluster<'a> {
         Ok(ScanRowsAnswer { visible_at: self.visible_at(answer.visible_at), ..answer })
     }
 
-    async fn turn_to_scan(&self) -> Result<Turn<'a>, ErrorMessage> {
-        self.turn_among(&self.connection.shared.scans).await
-    }
-
-    async fn turn_among(&self, turns: &'a Turns) -> Result<Turn<'a>, ErrorMessage> {
-        let own = || Sender { role: None, weight: 1, address: std::net::Ipv4Addr::UNSPECIFIED.into() };
-        let wait = self.deadline(self.coordinators().read_timeout()).since(self.coordinators().clock().mono());
-        let turn = tokio::time::timeout(wait, turns.take(self.request.map_or_else(own, |request| request.sender())));
-        turn.await.map_err(|_| self.failed(&Failure::TooManyScans))
-    }
-
     fn failed(&self, failure: &Failure) -> ErrorMessage {
         self.or_time_limit(failure.clone()).of_read(self.consistency)
     }
 
     /// Names the time limit if that has ended a wait. A driver would answer *overloaded* with the same statement at the next node.
     #[cold]
-    fn or_time_limit(&self, failure: Failure) -> Failure {
+    pub(super) fn or_time_limit(&self, failure: Failure) -> Failure {
         use CoordinatorError::{Overloaded, Timeout};
-        let is_of_a_wait =
-            matches!(failure, Failure::Coordinator(Timeout { .. } | Overloaded { .. }) | Failure::TooManyScans);
+        let is_of_a_wait = matches!(failure, Failure::Coordinator(Timeout { .. } | Overloaded { .. }));
         if is_of_a_wait && self.is_past(self.time_limit) { Failure::PastTimeLimit } else { failure }
     }
 
@@ -297,7 +301,8 @@ impl batch_log::Cluster for Cluster<'_> {
             let (from, level) = (ScanPosition::From(token), Consistency::LocalQuorum);
             self.coordinators().list_rows(RowsScan::new(log.clone(), from, token, level, deadline, reply));
         };
-        let page: ScanRowsAnswer = self.ask(self.coordinators().read_timeout(), send).await?.page;
+        let page: ScanRowsAnswer =
+            self.ask(Kind::Scan, cost::RANGES, self.coordinators().read_timeout(), send).await?.page;
         let entry = page.entries.iter().find(|entry| entry.key == *slot);
         Ok(entry.and_then(|entry| BatchOutline::in_slot(log, &entry.partition)).map(|record| record.date))
     }
@@ -371,6 +376,7 @@ impl Reader for Cluster<'_> {
         let grant = memory.get_or_insert_with(|| self.connection.shared.pages.empty_grant(kula_resources::Size::Small));
         let more = bytes.saturating_sub(grant.bytes());
         let grown = if more == 0 { Ok(()) } else { grant.grow(more) };
+        self.request.filter(|_| grown.is_err()).inspect(|request| request.count_refusal());
         grown.map_err(|full| self.failed(&Failure::TooManyLargePages(full)))
     }
 
@@ -379,7 +385,8 @@ impl Reader for Cluster<'_> {
     }
 
     async fn has_crowded_itself(&self, error: &ErrorMessage) -> bool {
-        let is_overloaded = error.kind == crate::protocol::ErrorKind::Overloaded;
+        let is_held_back = self.request.is_some_and(|request| request.is_held_back.get());
+        let is_overloaded = error.kind == crate::protocol::ErrorKind::Overloaded && !is_held_back;
         if is_overloaded {
             tokio::time::sleep(limits::PAUSE_AFTER_CROWDED_READS).await;
         }
@@ -393,6 +400,7 @@ impl Reader for Cluster<'_> {
         selection: RowSelection,
         columns: Option<&kula_lattice::Columns>,
     ) -> Result<RowsAnswer, ErrorMessage> {
+        self.guard_partition(table, &key)?;
         let counters = table.has_entries().then(|| Target { table: table.clone(), key: key.clone() });
         // Narrowed rows tell which of them exist at the coordinator's time, and at no later one.
         let columns = columns.filter(|_| self.now.is_none());
@@ -408,7 +416,7 @@ impl Reader for Cluster<'_> {
                 read.cancellation = self.cancellation();
                 self.coordinators().read_key(read);
             };
-            self.read(send).await
+            self.read(Kind::Read, None, send).await
         };
         let answer = answer.map(|answer| self.count(answer));
         if let Some(trace) = self.trace {
@@ -445,8 +453,7 @@ impl Reader for Cluster<'_> {
     }
 
     fn lacks_index(&self, error: &ErrorMessage) -> bool {
-        matches!(error.kind, crate::protocol::ErrorKind::ReadFailure { .. })
-            && !error.text.contains(kula_operator::codes::GUARDRAIL.code)
+        matches!(error.kind, crate::protocol::ErrorKind::ReadFailure { .. }) && self.too_many_tombstones().is_none()
     }
 
     fn has_format_6(&self) -> bool {
@@ -464,9 +471,8 @@ impl Reader for Cluster<'_> {
                 (search.after, search.through, search.cancellation) = (after, through, self.cancellation());
                 self.coordinators().search(search);
             };
-            let turn = self.turn_among(&self.connection.shared.searches).await?;
-            let answer = self.read(send).await;
-            drop(turn);
+            let cost = matches!(search.search.sought, kula_index::Sought::Nearest(_)).then_some(cost::RANKING);
+            let answer = self.read(Kind::Search, cost, send).await;
             let mut subject = String::new();
             if let Err(Failure::Coordinator(CoordinatorError::IndexBuilding { left_bytes, .. })) = answer {
                 let name_in = |table: &Arc<Table>| {
@@ -495,6 +501,7 @@ impl Reader for Cluster<'_> {
     }
 
     async fn read_bucket(&self, table: &Arc<Table>, key: PartitionKey) -> Result<ReadAnswer, ErrorMessage> {
+        self.guard_partition(table, &key)?;
         if let Some(serial) = serial_of(self.consistency) {
             return Box::pin(self.read_bucket_serially(table, key, serial))
                 .await
@@ -506,7 +513,7 @@ impl Reader for Cluster<'_> {
             (read.resolve_lww, read.takes_turns) = (true, !self.are_together.is_some_and(Cell::get));
             self.coordinators().read_key(read);
         };
-        let answer = self.read(send).await;
+        let answer = self.read(Kind::Read, None, send).await;
         if let Some(trace) = self.trace {
             trace.note("read", table, answer.as_ref().map(|answer| (answer.timing, &answer.replicas[..])));
         }
@@ -525,8 +532,7 @@ impl Reader for Cluster<'_> {
             (scan.resolve_lww, scan.cancellation) = (true, self.cancellation());
             self.coordinators().list_keys(scan);
         };
-        let _turn = self.turn_to_scan().await?;
-        let answer = self.read(send).await;
+        let answer = self.read(Kind::Scan, None, send).await;
         if let Some(trace) = self.trace {
             trace.note("scan", table, answer.as_ref().map(|answer| (answer.timing, &[][..])));
         }

@@ -16,10 +16,12 @@ use crate::{
     term::Context,
 };
 use kula_coordinator::{
-    Change, CoordinatorError, Counted, ReadAnswer, RowChange, RowSelection, RowsAnswer, limits::ROWS_ANSWER_BYTES_MAX,
+    AnswerCost, Change, CoordinatorError, Counted, ReadAnswer, RowChange, RowSelection, RowsAnswer,
+    limits::ROWS_ANSWER_BYTES_MAX,
 };
 use kula_lattice::{Columns, PartitionView, Slice};
 use kula_paxos::{Asked, Condition, Decide, Decided, Report, Rows, Serial, State, Update};
+use kula_resources::{Kind, cost};
 use kula_schema::Table;
 use kula_types::{PartitionKey, Timestamp};
 use std::sync::Arc;
@@ -60,12 +62,13 @@ pub(crate) async fn carry_out(
         .ok_or_else(|| refused(Reason::rule("the serial consistency", "is SERIAL or LOCAL_SERIAL").into()))?;
     let transaction = Transaction::new(&plans(&statements, &moment), kind != WriteKind::Simple).map_err(refused)?;
     cluster.guard(|it| worst([cluster.consistency, level].map(|level| it.of_level(level, true))))?;
+    cluster.guard_partition(&transaction.stored, &transaction.key)?;
     let guardrails = cluster.request.and_then(|request| request.guardrails_of_changes());
     let request = Arc::new(Request { statements, transaction, now: cluster.now, guardrails });
     let (transaction, own, own_moment) = (&request.transaction, request.clone(), moment.clone());
     let evaluate = move |state: &State| {
         let changes = own.changes(state, &own_moment).ok()??;
-        own.breach(&changes, &own_moment).is_none_or(|breach| !breach.is_refusal).then_some(())?;
+        own.breach(&changes).is_none_or(|breach| !breach.is_refusal).then_some(())?;
         Some(Update { change: Change::Rows(changes), ttl: None })
     };
     let condition = Condition { evaluate: Box::new(evaluate), bytes: request.bytes(), commit: cluster.level };
@@ -90,7 +93,7 @@ pub(crate) async fn carry_out(
         })?;
     if let Some(client) = cluster.request.filter(|_| request.guardrails.is_some())
         && let Ok(Some(changes)) = request.changes(&decided.before, &moment)
-        && let Some(breach) = request.breach(&changes, &moment).filter(|it| it.is_refusal != decided.applied.is_some())
+        && let Some(breach) = request.breach(&changes).filter(|it| it.is_refusal != decided.applied.is_some())
     {
         client.report(&breach)?;
     }
@@ -143,12 +146,9 @@ impl Request {
         Ok(changes)
     }
 
-    fn breach(&self, changes: &[RowChange], moment: &Moment) -> Option<Breach> {
-        // The timestamps of a conditional write are not the client's.
-        let changes = Vec::from_iter(
-            changes.iter().filter(|_| self.guardrails.is_some()).map(|it| RowChange { timestamp: None, ..it.clone() }),
-        );
-        self.guardrails.as_ref()?.of_changes(&self.transaction.stored, &changes, None, moment.now)
+    /// The timestamps of a conditional write are not the client's, so only its cells count.
+    fn breach(&self, changes: &[RowChange]) -> Option<Breach> {
+        self.guardrails.as_ref()?.of_cells(&self.transaction.stored, changes)
     }
 
     fn bytes(&self) -> usize {
@@ -176,11 +176,13 @@ impl Cluster<'_> {
         selection: (RowSelection, Option<&Columns>),
         serial: Serial,
     ) -> Result<Counted<RowsAnswer>, Failure> {
-        let _turn = self.connection.turns.acquire().await;
+        let admitted = self.admit(Kind::Read, None, self.coordinators().read_timeout()).await?;
         self.check_time()?;
         let (paxos, deadline) =
             (&self.connection.shared.parts.paxos, self.deadline(self.coordinators().read_timeout()));
-        let (answer, phases) = paxos.read_page(table, key, selection, serial, deadline).await?;
+        let page = paxos.read_page(table, key, selection, serial, deadline).await.map_err(Failure::from);
+        admitted.end(&page, |(answer, _)| Some(cost::DECISION + answer.cost()));
+        let (answer, phases) = page?;
         self.trace.inspect(|trace| trace.note_phases(&phases));
         Ok(answer)
     }
@@ -204,6 +206,8 @@ impl Cluster<'_> {
     ) -> Result<Decided, Failure> {
         let coordinators = self.coordinators();
         let timeout = if condition.is_some() { coordinators.write_timeout() } else { coordinators.read_timeout() };
+        let kind = if condition.is_some() { Kind::Write } else { Kind::Read };
+        let cost = cost::DECISION + cost::of_write(rows.len(), condition.as_ref().map_or(0, |it| it.bytes));
         let paxos = &self.connection.shared.parts.paxos;
         let send = |deadline, reply| {
             let request = Decide { table: table.clone(), key, serial, rows, condition, deadline, reply };
@@ -212,7 +216,7 @@ impl Cluster<'_> {
                 None => request.into(),
             });
         };
-        let decided = self.ask(timeout, send).await;
+        let decided = self.ask(kind, cost, timeout, send).await;
         if let Some(trace) = self.trace {
             let report =
                 decided.as_ref().map(|decided| &decided.report).inspect(|report| trace.note_phases(&report.phases));

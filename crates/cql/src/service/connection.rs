@@ -33,7 +33,7 @@ pub struct StatementService(pub Arc<Shared>);
 pub struct Connection {
     pub shared: Arc<Shared>,
     /// Bounds the requests to coordinators, of which one statement may make many.
-    pub turns: Semaphore,
+    pub room: Semaphore,
     /// The role as it was at the login.
     pub role: OnceCell<Arc<Principal>>,
     /// The connection's entry in `system_views.clients`, from STARTUP on.
@@ -45,6 +45,8 @@ pub struct Connection {
     /// Time from which the client may be warned of its clock again.
     pub clock_warning_at: Cell<Mono>,
     pub lags: RefCell<LagWatch>,
+    /// Time before which a further refusal by a limit is answered late.
+    refusals_late_until: Cell<Mono>,
     /// `columns_changed` of statements, as of their last PREPARE on this connection.
     reprepared: RefCell<Map<StatementId, u64>>,
     /// Ids that the client was told to prepare again. It expects each of them back, whichever format made it.
@@ -143,14 +145,15 @@ impl Drop for Handler {
 
 impl Connection {
     pub fn new(shared: Arc<Shared>) -> Connection {
-        let turns = Semaphore::new(limits::REQUESTS_PER_CONNECTION);
+        let room = Semaphore::new(limits::REQUESTS_PER_CONNECTION);
         Connection {
             shared,
-            turns,
+            room,
             role: OnceCell::new(),
             client: OnceCell::new(),
             clock_warning_at: Cell::default(),
             lags: RefCell::default(),
+            refusals_late_until: Cell::default(),
             is_of_kula: Cell::new(false),
             is_closed: Cell::new(false),
             reprepared: RefCell::default(),
@@ -167,6 +170,16 @@ impl Connection {
             randoms.extend_from_slice(&rest);
             first
         })
+    }
+
+    /// Delays the refusal by a limit if it closely follows another one.
+    pub async fn pace_refusal(&self) {
+        let clock = self.shared.parts.coordinators.clock();
+        let note = || self.refusals_late_until.replace(clock.mono().after(limits::REFUSALS_APART_MIN));
+        if clock.mono() < note() {
+            tokio::time::sleep(limits::REFUSAL_PAUSE).await;
+            note();
+        }
     }
 
     fn log_in_as(&self, role: Arc<Principal>, address: std::net::IpAddr) {

@@ -25,9 +25,6 @@ pub enum Failure {
     /// The coordinator restarted while it had the request.
     #[error("the answer was lost")]
     Lost,
-    /// Nothing was sent.
-    #[error("this node reads so many pages of scans that this one waited too long for its turn")]
-    TooManyScans,
     #[error(
         "the pages that this node is reading take all memory there is for them; ask for smaller pages, or again later: {0}"
     )]
@@ -75,11 +72,15 @@ impl Failure {
             Failure::Coordinator(error) => error.applied() == Applied::Unknown,
             Failure::Typed(error) => error.applied() == Applied::Unknown,
             Failure::Lost | Failure::PastTimeLimit => true,
-            Failure::TooManyScans
-            | Failure::TooManyLargePages(_)
-            | Failure::OutOfTime
-            | Failure::ClientGone
-            | Failure::Cancelled => false,
+            Failure::TooManyLargePages(_) | Failure::OutOfTime | Failure::ClientGone | Failure::Cancelled => false,
+        }
+    }
+
+    /// The failure of a part of a write, of which another part is stored.
+    pub fn after_a_write(self) -> Failure {
+        match self {
+            Failure::Coordinator(error) => CrdtError::Coordinator(error).after_a_write().into(),
+            other => other,
         }
     }
 
@@ -182,7 +183,7 @@ impl Failure {
             Failure::OutOfTime | Failure::PastTimeLimit => &codes::TIMEOUT,
             Failure::Cancelled => &codes::STATEMENT_CANCELLED,
             Failure::Lost | Failure::ClientGone => &codes::ANSWER_LOST,
-            Failure::TooManyScans | Failure::TooManyLargePages(_) => &codes::OVERLOADED,
+            Failure::TooManyLargePages(_) => &codes::OVERLOADED,
         };
         error(kind, format_args!("{self}{outcome}"), code)
     }

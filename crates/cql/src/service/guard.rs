@@ -7,7 +7,9 @@ use crate::{
     protocol::{ErrorKind, ErrorMessage},
 };
 use kula_operator::codes;
-use kula_types::Timestamp;
+use kula_resources::PartitionLimit;
+use kula_schema::Table;
+use kula_types::{PartitionKey, Timestamp};
 use std::sync::{Arc, PoisonError};
 
 impl Request {
@@ -26,23 +28,45 @@ impl Request {
 
     /// The guardrails for a check on another thread; None unless they concern this request's changes.
     pub(super) fn guardrails_of_changes(&self) -> Option<Arc<Guardrails>> {
-        Some(self.shared().parts.guardrails.load()).filter(|it| it.concern_changes() && self.is_guarded())
+        Some(self.shared().parts.guardrails.load()).filter(|it| it.concern_collections() && self.is_guarded())
     }
 
     #[cold]
     pub(super) fn report(&self, breach: &Breach) -> Result<(), ErrorMessage> {
-        let (shared, text) = (self.shared(), breach.to_string());
-        shared.metrics.count_breach(breach.setting);
-        let now = shared.parts.coordinators.clock().mono();
-        if shared.guardrail_lines.lock().unwrap_or_else(PoisonError::into_inner).admits(now) {
-            slog::warn!(shared.parts.log, "{text}"; "event" => "guardrail", "setting" => breach.setting,
-                "role" => self.principal().map(|role| role.name().as_str()), "client" => %self.client());
-        }
+        let text = breach.to_string();
+        self.note_breach(breach.setting, &text);
         if breach.is_refusal {
+            self.count_refusal();
             return Err(failure::error(ErrorKind::Invalid, text, &codes::GUARDRAIL));
         }
         self.warn(text);
         Ok(())
+    }
+
+    /// As in Cassandra, a blocked partition is blocked for superusers too.
+    #[cold]
+    fn refuse_partition(&self, limit: &PartitionLimit) -> ErrorMessage {
+        self.is_held_back.set(true);
+        self.note_breach(limit.setting(), &limit.to_string());
+        self.count_refusal();
+        match limit.blocks() {
+            true => failure::error(ErrorKind::Invalid, limit, &codes::PARTITION_DENIED),
+            false => failure::error(ErrorKind::Overloaded, limit, &codes::PARTITION_RATE),
+        }
+    }
+
+    pub(super) fn count_refusal(&self) {
+        self.shared().parts.coordinators.turns().count_refusal(self.sender(), self.table());
+    }
+
+    fn note_breach(&self, setting: &'static str, text: &str) {
+        let shared = self.shared();
+        shared.metrics.count_breach(setting);
+        let now = shared.parts.coordinators.clock().mono();
+        if shared.guardrail_lines.lock().unwrap_or_else(PoisonError::into_inner).admits(now) {
+            slog::warn!(shared.parts.log, "{text}"; "event" => "guardrail", "setting" => setting,
+                "role" => self.principal().map(|role| role.name().as_str()), "client" => %self.client());
+        }
     }
 }
 
@@ -53,6 +77,18 @@ impl Cluster<'_> {
         self.request.map_or(Ok(()), |request| request.guard(check))
     }
 
+    /// Counts a client's request against the limit of its partition.
+    #[inline]
+    pub(super) fn guard_partition(&self, table: &Table, key: &PartitionKey) -> Result<(), ErrorMessage> {
+        let Some(request) = self.request.filter(|_| self.coordinators().has_partition_limits()) else { return Ok(()) };
+        let partition = Some((table.id, self.coordinators().ring().peek().token(key)));
+        if request.counted_token.get() != partition {
+            self.coordinators().admit_partition(table, key).map_err(|limit| request.refuse_partition(&limit))?;
+            request.counted_token.set(partition);
+        }
+        Ok(())
+    }
+
     /// Checks the consistency level and all changes of a request, before the first is written.
     pub(super) fn guard_writes(&self, writes: &[PartitionWrite], now: Timestamp) -> Result<(), ErrorMessage> {
         self.guard(|guardrails| {
@@ -61,6 +97,7 @@ impl Cluster<'_> {
                 guardrails.of_changes(table, changes, self.date_for(table).filter(|_| !table.has_entries()), now)
             });
             worst([guardrails.of_level(self.consistency, true)].into_iter().chain(of_changes))
-        })
+        })?;
+        writes.iter().try_for_each(|write| self.guard_partition(&write.table, &write.key))
     }
 }

@@ -5,9 +5,10 @@ use std::time::Duration;
 /// Requests of one connection that are served at once. Further ones wait in the socket, so a driver that sends thousands
 /// at once is slowed down and not refused. A quarter of a coordinator's mailbox.
 pub const REQUESTS_PER_CONNECTION: usize = 256;
-/// Pages of scans that this node's CQL clients read at once. `COPY TO` asks for hundreds of ranges at once; they wait for
-/// their turn, and leave some of a coordinator's scans to HTTP.
-pub const SCANS_AT_ONCE: usize = kula_coordinator::limits::SCANS_MAX - 2;
+/// Time within which a second refusal by a role's or partition's limit shows that a connection does not back off, and the pause
+/// before it is answered. A flood of refusals would take as much CPU as the requests that the limit is meant to prevent.
+pub const REFUSALS_APART_MIN: Duration = Duration::from_millis(10);
+pub const REFUSAL_PAUSE: Duration = Duration::from_millis(200);
 /// Memory of prepared statements. Past it, those that were not used lately are dropped, and drivers prepare them again.
 pub const PREPARED_BYTES_MAX: usize = 64 << 20;
 /// Interval between two lines about prepared statements that were dropped for lack of room, as in Cassandra.
@@ -50,9 +51,6 @@ pub const BATCH_SEARCH_FIRST: Duration = Duration::from_secs(2);
 pub const UNREAD_RANGES_NAMED_MAX: usize = 8;
 
 const _: () = assert!(PREPARED_TEXT_BYTES_MAX * PLAN_BYTES_PER_TEXT_BYTE <= PREPARED_BYTES_MAX / 8);
-
-/// Searches of indexes that this node's CQL clients run at once. Each holds up to a page of keys from each replica.
-pub const SEARCHES_AT_ONCE: usize = 64;
 
 /// Bytes that an index has left to read on a replica, up to which a query waits for it. They take a few seconds.
 pub const INDEX_AWAITED_BYTES_MAX: u64 = 256 << 20;

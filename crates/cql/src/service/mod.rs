@@ -5,6 +5,7 @@
 //! for drivers, and logged batches that another coordinator did not finish.
 
 mod actor;
+mod admission;
 mod arbiter;
 mod caller;
 mod client_clock;

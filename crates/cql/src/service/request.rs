@@ -44,7 +44,7 @@ use kula_access::{AccessError, Limit, Permission, Principal};
 use kula_access_log::{Client, Protocol};
 use kula_operator::codes;
 use kula_resources::Sender;
-use kula_types::{Mono, Timestamp};
+use kula_types::{Mono, TableId, Timestamp, Token};
 use std::{
     cell::{Cell, RefCell},
     future::poll_fn,
@@ -64,6 +64,12 @@ pub struct Request {
     keyspace: Option<Arc<str>>,
     /// `None` at a node without roles.
     caller: Option<Caller>,
+    /// The table under which all of the request's work takes its turns: that of its first statement.
+    table: Cell<Option<TableId>>,
+    /// The token for which the request has last been counted, so that the pages of one partition count once.
+    pub(super) counted_token: Cell<Option<(TableId, Token)>>,
+    /// Whether a partition's rate or the wait for a turn has refused a part, which smaller reads would not help.
+    pub(super) is_held_back: Cell<bool>,
     trace: Option<Box<Trace>>,
     warnings: RefCell<Vec<String>>,
 }
@@ -72,7 +78,18 @@ impl Request {
     pub fn new(connection: Rc<Connection>, session: &Session, is_traced: bool) -> Request {
         let trace = is_traced.then(|| Box::new(Trace::new(connection.shared.clone(), session.client.ip())));
         let (client, version, keyspace) = (session.client, session.version, session.keyspace.clone());
-        Request { connection, client, version, keyspace, caller: None, trace, warnings: RefCell::default() }
+        Request {
+            connection,
+            client,
+            version,
+            keyspace,
+            caller: None,
+            table: Cell::new(None),
+            counted_token: Cell::new(None),
+            is_held_back: Cell::new(false),
+            trace,
+            warnings: RefCell::default(),
+        }
     }
 
     /// The arguments are borrowed, because each future that takes one by value holds two copies of it.
@@ -85,6 +102,11 @@ impl Request {
                 if let AccessError::NoLogin { role } = &error {
                     let origin = Origin { role: Some(role), ..self.origin() };
                     origin.report(Some(error.code()), || "a request of a role that cannot log in any more".into());
+                }
+                if matches!(error, AccessError::Limited { .. }) {
+                    let sender = kula_access::sender(role, self.client.ip());
+                    self.shared().parts.coordinators.turns().count_refusal(sender, None);
+                    Box::pin(self.connection.pace_refusal()).await;
                 }
                 let error = caller::refused(&error);
                 self.shared().metrics.count_error(error.kind.code());
@@ -102,6 +124,9 @@ impl Request {
             Ok(result) => Response::from(result),
             Err(error) => {
                 shared.metrics.count_error(error.kind.code());
+                if self.is_held_back.get() {
+                    Box::pin(self.connection.pace_refusal()).await;
+                }
                 Response::from(error)
             }
         };
@@ -136,9 +161,11 @@ impl Request {
     }
 
     pub(super) fn sender(&self) -> Sender {
-        let (role, weight) =
-            self.principal().map(|role| (role.name().as_str().into(), role.limit(Limit::Weight))).unzip();
-        Sender { role, weight: weight.unwrap_or(1), address: self.client.ip().to_canonical() }
+        kula_access::sender(self.principal(), self.client.ip())
+    }
+
+    pub(super) fn table(&self) -> Option<TableId> {
+        self.table.get()
     }
 
     /// The end of the role's time limit, or else of the cluster's.
@@ -240,6 +267,7 @@ impl Request {
         self.authorize(&statement.plan)?;
         data_use::record(&self.shared().parts.access_log, self.as_client(), statement)
             .map_err(|it| self.refusal(&it))?;
+        self.table.set(timing::table_of(statement));
         let timed = Timed::begin(self, &**statement, false);
         let is_read = matches!(statement.plan, Plan::Select(_));
         let reader = poll_fn(|cx| Poll::Ready(is_read.then(|| cx.waker().clone()))).await;
@@ -544,6 +572,7 @@ impl Request {
         data_use::record_batch(&self.shared().parts.access_log, self.as_client(), distinct)
             .map_err(|it| self.refusal(&it))?;
         let cluster = self.within(cluster, timeout);
+        self.table.set(runs.first().and_then(|(first, _)| timing::table_of(first)));
         let timed = runs.first().and_then(|(first, _)| Timed::begin(self, first.clone(), true));
         let _running = timed.as_ref().and_then(|timed| self.enter(&runs[0].0, true, timed.began, None));
         let plans = || runs.iter().filter_map(|(statement, _)| statement.modification());

@@ -21,7 +21,6 @@ use kula_coordinator::Coordinators;
 use kula_gossip::Gossip;
 use kula_net::Net;
 use kula_operator::{Operator, Stage, codes};
-use kula_resources::Turns;
 use kula_types::NodeId;
 use slog::Logger;
 use std::{
@@ -61,8 +60,6 @@ pub struct Shared {
     pub paged: super::queries::PagedReads,
     /// Addresses of the members, as far as they are known. Published by `ClusterActor`.
     pub addresses: Snapshot<BTreeMap<NodeId, NodeAddress>>,
-    pub scans: Turns,
-    pub searches: Turns,
     /// The memory of all pages that `SELECT`s are still reading rows for.
     pub pages: kula_resources::Account,
     pub slots: LogSlots,
@@ -91,17 +88,11 @@ impl Shared {
         parts.entropy.fill(&mut process)?;
         parts.entropy.fill(&mut seed)?;
         let clients = Arc::new(Clients::new(is_encrypted, parts.access.is_some(), seed));
-        let turns = |count| {
-            let coordinators = parts.coordinators.clone();
-            Turns::new(count, move || coordinators.clock().mono())
-        };
         Ok(Shared {
             metrics: Metrics::new(registry),
             clients,
             paged: Default::default(),
             addresses: Snapshot::new(Arc::default()),
-            scans: turns(limits::SCANS_AT_ONCE),
-            searches: turns(limits::SEARCHES_AT_ONCE),
             pages: registry.memory().cql_pages.clone(),
             slots: LogSlots::new(u128::from_le_bytes(process)),
             client_clocks: Mutex::default(),

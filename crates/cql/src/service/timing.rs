@@ -39,19 +39,19 @@ impl<'a, S: Deref<Target = Statement>> Timed<'a, S> {
             began: request.shared().parts.coordinators.clock().mono(),
         })
     }
+}
 
-    /// The statement's table; for a batch, that of its first statement.
-    fn table(&self) -> Option<TableId> {
-        let source = match &self.statement.plan {
-            Plan::Select(plan) => &plan.table.source,
-            Plan::Modify(plan) => &plan.tables().next()?.source,
-            Plan::Define(_) | Plan::Describe(_) | Plan::Roles(_) | Plan::Use(_) | Plan::Nothing => return None,
-        };
-        match source {
-            Source::Rows(table) | Source::Bucket(table) | Source::Typed(table) => Some(table.id),
-            Source::View(view) => Some(view.stored.id),
-            Source::Virtual => None,
-        }
+/// The statement's table; for a batch, that of its first statement.
+pub fn table_of(statement: &Statement) -> Option<TableId> {
+    let source = match &statement.plan {
+        Plan::Select(plan) => &plan.table.source,
+        Plan::Modify(plan) => &plan.tables().next()?.source,
+        Plan::Define(_) | Plan::Describe(_) | Plan::Roles(_) | Plan::Use(_) | Plan::Nothing => return None,
+    };
+    match source {
+        Source::Rows(table) | Source::Bucket(table) | Source::Typed(table) => Some(table.id),
+        Source::View(view) => Some(view.stored.id),
+        Source::Virtual => None,
     }
 }
 
@@ -76,7 +76,8 @@ impl<S: Deref<Target = Statement>> Drop for Timed<'_, S> {
         let (parts, now) = (&shared.parts, shared.parts.coordinators.clock().mono());
         let took = now.since(self.began);
         let meter = &parts.usage.statements;
-        if let Some(text) = meter.record_on(took, now, || (self.table(), text_of(&self.statement, self.is_batch)))
+        if let Some(text) =
+            meter.record_on(took, now, || (self.request.table(), text_of(&self.statement, self.is_batch)))
             && shared.slow_lines.lock().unwrap_or_else(PoisonError::into_inner).admits(now)
         {
             slog::info!(parts.log, "a statement took {} ms: {text}", took.as_millis(); "event" => "slow_statement", "took_ms" => kula_types::span::millis(took),

@@ -3,7 +3,7 @@
 use super::top::sample::rounded;
 use crate::print;
 use kula_operator::usage::{
-    KeyView, RequestsView, StatementView, TableUsageView, TombstonesView, UsageReport, UsageView,
+    KeyView, RequestsView, StatementView, TableDetails, TableUsageView, TombstonesView, UsageReport, UsageView,
 };
 use kula_types::span::micros_text;
 
@@ -12,8 +12,11 @@ const STATEMENTS_MAX: usize = 5;
 
 pub fn page(UsageReport { usage, most_tombstones, details: of_table, .. }: &UsageReport, is_detailed: bool) -> String {
     let index_bytes: u64 = of_table.iter().flat_map(|it| &it.nodes).filter_map(|node| node.index_bytes).sum();
-    let mut parts =
-        if is_detailed { usage.tables.iter().map(|it| details(it, index_bytes)).collect() } else { overview(usage) };
+    let mut parts = if is_detailed {
+        usage.tables.iter().map(|it| details(it, index_bytes, of_table.as_ref())).collect()
+    } else {
+        overview(usage)
+    };
     parts.extend((!most_tombstones.is_empty()).then(|| tombstones(most_tombstones)));
     parts.extend(
         (!usage.silent.is_empty())
@@ -63,7 +66,7 @@ fn tombstones(list: &[TombstonesView]) -> String {
     )
 }
 
-fn details(it: &TableUsageView, index_bytes: u64) -> String {
+fn details(it: &TableUsageView, index_bytes: u64, of_table: Option<&TableDetails>) -> String {
     let (stored, bytes) = (&it.stored, print::bytes);
     let mut lines = vec![
         ("reads", requests(&it.reads)),
@@ -99,6 +102,7 @@ fn details(it: &TableUsageView, index_bytes: u64) -> String {
         it.hottest.iter().map(|key| ("hot", format!("{} of the requests: {}", percent(key.amount), named(key)))),
     );
     lines.extend(it.largest.iter().map(|key| ("large", format!("about {}: {}", bytes(key.amount), named(key)))));
+    lines.extend(of_table.iter().flat_map(|it| &it.tokens).map(|(key, token)| ("token", format!("{token}: {key}"))));
     it.table.clone() + &lines.iter().map(|(title, text)| format!("\n  {title:<14}{text}")).collect::<String>()
 }
 

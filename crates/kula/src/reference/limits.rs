@@ -139,7 +139,7 @@ fn over_http() -> Vec<Limit> {
         ("Values in a batch's response; further items get status 413", bytes(http::BATCH_ANSWER_BYTES_MAX)),
         ("Entries in a page of a scan", count(coordinator::SCAN_ENTRIES_MAX)),
         ("Size at which a page of a scan ends early", bytes(coordinator::SCAN_ANSWER_BYTES_MAX)),
-        ("Concurrent batches and scans of one client; others wait", count(http::BULK_PER_CLIENT)),
+        ("Concurrent batches of one client; others wait", count(http::BULK_PER_CLIENT)),
         ("Body of an administrative request", bytes(http::COMMAND_BYTES_MAX)),
         ("Connections to a node; fewer if its open-file limit is low", count(http::CONNECTIONS_MAX)),
         ("Time to send the headers", time(http::HEAD_TIME_MAX)),

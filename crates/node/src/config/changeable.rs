@@ -26,7 +26,7 @@ macro_rules! guardrail {
         (concat!("guardrails.", stringify!($field)), |node, it| {
             let mut next = Guardrails::clone(&node.guardrails.load());
             next.$field.clone_from(&it.guardrails.$field);
-            node.guardrails.store(Arc::new(next));
+            node.store_guardrails(next);
         })
     };
 }
@@ -65,6 +65,9 @@ const CHANGEABLE: &[(&str, Apply)] = &[
     guardrail!(maximum_timestamp_fail_threshold),
     guardrail!(minimum_timestamp_warn_threshold),
     guardrail!(minimum_timestamp_fail_threshold),
+    guardrail!(partition_denylist),
+    guardrail!(partition_rate_limits),
+    ("turns.per_thread", NodeTuner::set_turns),
     ("schema.force_removals", |node, it| node.registry.tunables().force_removals.set(it.schema.force_removals)),
     ("storage.compaction_rate", |node, it| node.registry.rates().compaction.set(it.storage.compaction_rate)),
     ("streaming.rate", |node, it| node.registry.rates().streaming.set(it.streaming.rate)),
@@ -142,6 +145,17 @@ fn unchangeable(key: &keys::Key) -> SettingsError {
     SettingsError::Refused { why: format!("`{name}` cannot be changed while a node runs"), next }
 }
 
+impl NodeTuner {
+    pub fn store_guardrails(&self, guardrails: Guardrails) {
+        self.registry.partition_limits().set(guardrails.partition_limits());
+        self.guardrails.store(Arc::new(guardrails));
+    }
+
+    pub fn set_turns(&self, config: &Config) {
+        self.registry.turns().set_budget(config.turns.per_thread * self.started_with.node.threads.max(1) as u64);
+    }
+}
+
 impl Tuner for NodeTuner {
     fn check(&self, key: &str, value: Option<&str>) -> Result<(String, Option<String>), SettingsError> {
         check(key, value)
@@ -187,6 +201,7 @@ mod tests {
             "-1",
             "1.5",
             "1e9",
+            "128",
             "65536",
             "2MiB",
             "1.5GiB",
@@ -209,6 +224,8 @@ mod tests {
             "",
             "\n",
             "é",
+            "a.t:-7",
+            "a.t:7:9, a.u:+7:1",
         ];
         for (key, _) in CHANGEABLE {
             let accepted =

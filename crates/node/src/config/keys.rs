@@ -142,12 +142,11 @@ pub const KEYS: &[Key] = &[
         "",
         "Ring partitions of a new cluster: a power of two, from join.expect to 65536. By default at least 64 for each of join.expect, and at least 256.",
     ),
-    Key {
-        name: "join.auto_commit",
-        kind: Kind::Boolean,
-        default: "true",
-        about: "Whether members take new nodes in by themselves while no data is stored; later, kula plan commit does.",
-    },
+    boolean(
+        "join.auto_commit",
+        "true",
+        "Whether members take new nodes in by themselves while no data is stored; later, kula plan commit does.",
+    ),
     text("gossip.interval", "1s", "How often a node gossips and probes the others: 100ms to 10s."),
     number("gossip.down_sources", "2", "How many nodes must have lost a node before it counts as down: 1 to 5."),
     number("hints.max_bytes", "1073741824", "Bytes of hints kept for one node; past it they are counted, not kept."),
@@ -248,12 +247,11 @@ pub const KEYS: &[Key] = &[
         "10%",
         "Share of the reads that may ask one more replica because an answer takes long: 0% to 100%.",
     ),
-    Key {
-        name: "cql.short_pages",
-        kind: Kind::Boolean,
-        default: "false",
-        about: "Whether a page of a long filter ends early for drivers too, even without a row. The Java and Node.js drivers then lose rows.",
-    },
+    boolean(
+        "cql.short_pages",
+        "false",
+        "Whether a page of a long filter ends early for drivers too, even without a row. The Java and Node.js drivers then lose rows.",
+    ),
     text(
         "cql.statement_timeout",
         "off",
@@ -377,12 +375,26 @@ pub const KEYS: &[Key] = &[
         "off",
         "Time before now beyond which the timestamp of a CQL write is refused; or off.",
     ),
-    Key {
-        name: "schema.force_removals",
-        kind: Kind::Boolean,
-        default: "false",
-        about: "Whether a node truncates and drops although it reaches less than half of the members. That destroys the writes that the others accept meanwhile.",
-    },
+    list(
+        "guardrails.partition_denylist",
+        "",
+        "Partitions whose reads and writes by key are refused, each as KEYSPACE.TABLE:TOKEN.",
+    ),
+    list(
+        "guardrails.partition_rate_limits",
+        "",
+        "Partitions for which a node takes only so many requests a second, each as KEYSPACE.TABLE:TOKEN:RATE.",
+    ),
+    number(
+        "turns.per_thread",
+        "64",
+        "Small requests that run at once for each request thread while several clients or tables use the cluster: 8 to 4096. A large request counts as several.",
+    ),
+    boolean(
+        "schema.force_removals",
+        "false",
+        "Whether a node truncates and drops although it reaches less than half of the members. That destroys the writes that the others accept meanwhile.",
+    ),
     list("actors.off", "", "Added actors that this node does not start, such as expiry or lost."),
     number("actors.coordinator.instances", "", "Coordinators; as many as node.threads."),
     number("actors.coordinator.mailbox", "1024", "Messages a coordinator's mailbox holds before it sheds."),
@@ -435,18 +447,12 @@ pub const KEYS: &[Key] = &[
         "",
         "The directory with ca.crt, node.crt and node.key, as kula cert writes them. With it, every port speaks TLS.",
     ),
-    Key {
-        name: "auth.roles",
-        kind: Kind::Boolean,
-        default: "false",
-        about: "Whether clients must log in, and may do only what their role permits.",
-    },
-    Key {
-        name: "auth.serve_when_cut_off",
-        kind: Kind::Boolean,
-        default: "false",
-        about: "Whether a node that hears fewer than half of the members keeps serving, even roles whose rights were revoked meanwhile.",
-    },
+    boolean("auth.roles", "false", "Whether clients must log in, and may do only what their role permits."),
+    boolean(
+        "auth.serve_when_cut_off",
+        "false",
+        "Whether a node that hears fewer than half of the members keeps serving, even roles whose rights were revoked meanwhile.",
+    ),
     text(
         "encryption.key",
         "",
@@ -457,12 +463,11 @@ pub const KEYS: &[Key] = &[
         "",
         "The master key that encryption.key replaces, in the same form. One start with both makes the change.",
     ),
-    Key {
-        name: "encryption.allow_plain",
-        kind: Kind::Boolean,
-        default: "false",
-        about: "Whether a node with encryption.key serves a data directory that was created without encryption, and whether a node without one may join encrypted nodes.",
-    },
+    boolean(
+        "encryption.allow_plain",
+        "false",
+        "Whether a node with encryption.key serves a data directory that was created without encryption, and whether a node without one may join encrypted nodes.",
+    ),
     text("audit.directory", "", "The directory of the audit files. Without it, audit in the data directory."),
     number(
         "audit.total",

@@ -47,6 +47,7 @@ pub struct Config {
     pub coordinator: CoordinatorConfig,
     pub cql: CqlSection,
     pub guardrails: kula_cql::guardrails::Guardrails,
+    pub turns: TurnsSection,
     pub schema: SchemaSection,
     pub actors: ActorsSection,
     pub autoscale: AutoscaleConfig,
@@ -112,6 +113,19 @@ pub struct CqlSection {
 pub struct SchemaSection {
     /// Whether the node truncates and drops although it reaches less than half of the members.
     pub force_removals: bool,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct TurnsSection {
+    /// Small requests of clients that run at once for each request thread.
+    pub per_thread: u64,
+}
+
+impl Default for TurnsSection {
+    fn default() -> Self {
+        TurnsSection { per_thread: kula_resources::limits::TURNS_DEFAULT }
+    }
 }
 
 /// The level for which `/healthz/serving` wants enough members within reach.
@@ -274,6 +288,7 @@ impl Default for Config {
             coordinator: CoordinatorConfig::default(),
             cql: CqlSection::default(),
             guardrails: Default::default(),
+            turns: TurnsSection::default(),
             schema: SchemaSection::default(),
             actors: ActorsSection::default(),
             autoscale: AutoscaleConfig::default(),
@@ -358,6 +373,9 @@ impl Config {
         }
         if self.cql.statement_timeout.is_some_and(|limit| limit < Duration::from_millis(1)) {
             return out("cql.statement_timeout", &"less than 1ms", "at least 1ms, or off");
+        }
+        if !(8..=4_096).contains(&self.turns.per_thread) {
+            return out("turns.per_thread", &self.turns.per_thread, "8 to 4096");
         }
         if self.cluster.is_empty() || self.cluster.len() > 64 || self.cluster.chars().any(char::is_control) {
             return out("cluster", &self.cluster.escape_debug(), "1 to 64 printable characters");

@@ -30,6 +30,7 @@ pub(super) struct TableFigures {
     /// Requests a second, and bytes, by the text of a key.
     pub hot: BTreeMap<String, f64>,
     pub large: BTreeMap<String, u64>,
+    pub tokens: BTreeMap<String, i64>,
     /// The most tombstones in one page, by the text of a statement.
     pub tombstones: BTreeMap<String, u64>,
 }
@@ -57,6 +58,7 @@ impl Figures {
             own.writes.add(&theirs.writes);
             own.costs.add(&theirs.costs);
             own.submitted += theirs.submitted;
+            own.tokens.extend(theirs.tokens);
             own.footprint.add(&theirs.footprint);
             theirs.hot.into_iter().for_each(|(key, rate)| *own.hot.entry(key).or_default() += rate);
             for (text, count) in theirs.tombstones {

@@ -15,9 +15,10 @@ use crate::{
     limits,
 };
 use figures::{Figures, Load, TableFigures};
-use futures::future::{BoxFuture, join, join_all};
+use futures::future::{BoxFuture, OptionFuture, join, join_all, join3};
 use kula_actor::Reply;
 use kula_clock::Clock;
+use kula_placement::Ring;
 use kula_schema::Table;
 use kula_storage::{GetFootprints, engine::TableFootprint};
 use kula_types::{Mono, PartitionKey, TableId};
@@ -64,7 +65,9 @@ impl Operator {
         may_read: impl Fn(&str, &str) -> bool,
     ) -> Result<UsageReport, OperatorError> {
         let ask = AskUsage { table: table.map(|name| self.table_id(name)).transpose()? };
-        let (mut sum, others) = join(self.own_usage(ask), self.ask_members(&ask, limits::USAGE_TIMEOUT)).await;
+        let load = OptionFuture::from(table.is_none().then(|| self.load_report()));
+        let (mut sum, others, load) =
+            join3(self.own_usage(ask), self.ask_members(&ask, limits::USAGE_TIMEOUT), load).await;
         let (mut silent, mut nodes) = (Vec::new(), Vec::new());
         let part_of = |name: String, figures: &Figures| ask.table.map(|_| NodeTableView::of(name, figures));
         nodes.extend(part_of(self.node_name().into(), &sum));
@@ -78,7 +81,14 @@ impl Operator {
             }
         }
         let details = ask.table.map(|_| TableDetails::of(&sum, nodes));
-        Ok(UsageReport { details, ..UsageReport::of(sum, silent, may_read) })
+        let tokens = BTreeMap::from_iter(sum.tables.values_mut().flat_map(|it| std::mem::take(&mut it.tokens)));
+        let mut report = UsageReport { details, load, ..UsageReport::of(sum, silent, may_read) };
+        if let (Some(details), [table]) = (&mut report.details, &report.usage.tables[..]) {
+            // A token gives its key away to a role that can guess, so only the keys that are shown get one.
+            let keys = table.hottest.iter().map(|it| &it.key).chain(table.largest.iter().map(|it| &it.key)).flatten();
+            details.tokens = keys.filter_map(|key| Some((key.clone(), tokens.get(key)?.to_string()))).collect();
+        }
+        Ok(report)
     }
 
     /// This node's figures of every table, without keys.
@@ -93,7 +103,7 @@ impl Operator {
         for (keyspace, _) in schema.keyspaces() {
             for (name, table) in schema.tables_of(keyspace) {
                 let meter = parts.registry.usage().tables.get(table.id).unwrap_or_default();
-                let figures = of_table(table, &meter, footprints.get(&table.id).unwrap_or(&none), now);
+                let figures = of_table(table, &meter, footprints.get(&table.id).unwrap_or(&none), None, now);
                 let tombstones = meter.recent_tombstones(now);
                 tables.push(LocalTable {
                     keyspace: keyspace.into(),
@@ -132,11 +142,17 @@ impl Operator {
         let (schema, now, usage) = (parts.schema.load(), parts.clock.mono(), parts.registry.usage());
         let (mut figures, tombstones) =
             (Figures { index_bytes, ..Figures::default() }, usage.statements.recent_tombstones(now));
+        let ring = ask.table.map(|_| parts.ring.load());
         for table in schema.tables().filter(|table| ask.table.is_none_or(|id| id == table.id)) {
             let (meter, held) = (usage.tables.get(table.id), footprints.get(&table.id));
             if meter.is_some() || held.is_some() || ask.table.is_some() {
-                let mut of_table =
-                    of_table(table, &meter.unwrap_or_default(), held.unwrap_or(&TableFootprint::default()), now);
+                let mut of_table = of_table(
+                    table,
+                    &meter.unwrap_or_default(),
+                    held.unwrap_or(&TableFootprint::default()),
+                    ring.as_deref(),
+                    now,
+                );
                 let statements = tombstones.iter().filter(|((id, _), _)| *id == table.id);
                 of_table.tombstones.extend(statements.map(|((_, text), count)| (text.to_string(), *count)));
                 figures.tables.insert(format!("{}.{}", table.keyspace, table.name), of_table);
@@ -186,15 +202,20 @@ impl Operator {
     }
 }
 
-fn of_table(table: &Table, meter: &TableMeter, held: &TableFootprint, now: Mono) -> TableFigures {
+/// With a `ring`, the figures have the tokens of their keys.
+fn of_table(table: &Table, meter: &TableMeter, held: &TableFootprint, ring: Option<&Ring>, now: Mono) -> TableFigures {
+    let mut tokens = BTreeMap::new();
     // Figures are added up by a key's text, so one that is cut short needs the hash.
-    let named = |key: &PartitionKey, bytes: usize, hash: u64| {
+    let mut named = |key: &PartitionKey, bytes: usize, hash: u64| {
         let values =
             partition_key_values(table.partition_key.len(), key).ok().filter(|_| key.as_bytes().len() == bytes);
-        match values.map(|values| key_text(table, &values)) {
+        let token = ring.filter(|_| values.is_some()).map(|ring| ring.token(key).0);
+        let text = match values.map(|values| key_text(table, &values)) {
             Some(text) if text.chars().count() < KEY_CHARS_MAX => text,
             cut => format!("{}… (hash {hash:016x})", cut.unwrap_or_else(|| format!("a key of {bytes} bytes"))),
-        }
+        };
+        tokens.extend(token.map(|token| (text.clone(), token)));
+        text
     };
     let mut submitted = 0.0;
     let mut hot = BTreeMap::<String, f64>::new();
@@ -221,6 +242,7 @@ fn of_table(table: &Table, meter: &TableMeter, held: &TableFootprint, now: Mono)
         footprint: held.footprint,
         hot,
         large: large.collect(),
+        tokens,
         tombstones: BTreeMap::new(),
     }
 }

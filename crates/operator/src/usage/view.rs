@@ -4,7 +4,7 @@ use super::figures::{Figures, Load, TableFigures};
 use crate::limits::{USAGE_KEYS_MAX, USAGE_STATEMENTS_MAX};
 use kula_storage::engine::Footprint;
 use serde::{Deserialize, Serialize};
-use std::cmp::Reverse;
+use std::{cmp::Reverse, collections::BTreeMap};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -71,6 +71,9 @@ pub struct UsageReport {
     /// Present if one table was asked for.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub details: Option<TableDetails>,
+    /// Present unless one table was asked for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub load: Option<crate::load::LoadReport>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -81,6 +84,8 @@ pub struct TableDetails {
     pub statements: Vec<StatementView>,
     /// The part of each member that has answered.
     pub nodes: Vec<NodeTableView>,
+    /// The tokens of the hottest and largest partitions, by the texts of their keys. They are texts, because JSON loses digits.
+    pub tokens: BTreeMap<String, String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -104,7 +109,7 @@ impl TableDetails {
         let first = all.into_iter().take(USAGE_STATEMENTS_MAX);
         let statements = first.map(|(text, load)| StatementView { text: text.clone(), executions: load.into() });
         nodes.sort_by_cached_key(|node| crate::by_number(&node.name));
-        TableDetails { statements: statements.collect(), nodes }
+        TableDetails { statements: statements.collect(), nodes, tokens: BTreeMap::new() }
     }
 }
 
@@ -162,7 +167,7 @@ impl UsageReport {
         }
         most_tombstones.sort_by_key(|it| Reverse(it.tombstones));
         most_tombstones.truncate(USAGE_STATEMENTS_MAX);
-        UsageReport { usage: UsageView::of(figures, silent, may_read), most_tombstones, details: None }
+        UsageReport { usage: UsageView::of(figures, silent, may_read), most_tombstones, details: None, load: None }
     }
 }
 

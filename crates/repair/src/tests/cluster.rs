@@ -453,7 +453,9 @@ impl Member {
         let shard = usize::from(self.sharding.shard_of(mutation.token));
         let (reply, applied) = Reply::pair();
         let op = ShardWrite::new(mutation, encoded, reply);
-        self.in_shard(shard, |machine, effects| assert_eq!(machine.apply(vec![op], effects), 0));
+        self.in_shard(shard, |machine, effects| {
+            assert_eq!(machine.apply(vec![op], kula_types::Mono::default(), effects), 0)
+        });
         assert!(matches!(applied.now_or_never(), Some(Ok(Ok(())))));
     }
 

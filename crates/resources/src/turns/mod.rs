@@ -1,79 +1,197 @@
-//! A bound on the requests that run at once, whose turns go round among clients (ADR 0082).
+//! The turns that clients' requests take before they go to a coordinator (`docs/mechanism/turns.md`).
+//!
+//! All queues behind them serve in the order of arrival. The turns keep those queues short, so that a long wait forms only
+//! here, where it is that of the client who asks for most.
 
+pub mod cost;
 mod queue;
+#[cfg(test)]
+mod tests;
 
-pub use queue::Sender;
-
-use kula_types::Mono;
-use queue::Queue;
+use kula_types::{Consistency, Load, Overload, TableId};
+use queue::{Place, Queue};
 use std::{
-    sync::{Mutex, PoisonError},
+    net::IpAddr,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
-use tokio::sync::oneshot;
+use tokio::{sync::oneshot, time::Instant};
+
+/// The client for which a request waits.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Sender {
+    /// The client's role; None at a node without roles.
+    pub role: Option<Arc<str>>,
+    /// The role's share of the turns while several roles wait. 0 counts as 1.
+    pub weight: u64,
+    pub address: IpAddr,
+}
+
+/// Requests of different kinds do not wait behind each other, because they need different resources and differ in cost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Kind {
+    Read,
+    Write,
+    Scan,
+    Search,
+}
+
+/// The work for which a request needs a turn.
+#[derive(Clone, Copy, Debug)]
+pub struct Demand {
+    pub table: Option<TableId>,
+    pub kind: Kind,
+    pub level: Consistency,
+    /// The cost in small requests; None if only the answer shows it.
+    pub cost: Option<u64>,
+}
+
+/// The requests that keep their order among each other.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Flow {
+    pub role: Option<Arc<str>>,
+    pub address: IpAddr,
+    pub table: Option<TableId>,
+    pub kind: Kind,
+}
+
+/// Sums over requests that have ended.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counts {
+    pub requests: u64,
+    pub cost: u64,
+    pub waited: Duration,
+    pub refused: u64,
+    /// The refusals that come from a full queue, and not from a limit that an operator has set.
+    pub overloaded: u64,
+}
+
+#[derive(Clone, Debug)]
+pub struct FlowLoad {
+    pub flow: Flow,
+    pub counts: Counts,
+}
 
 /// The waiting requests are bounded by their callers: by the connections, and by the requests of each.
-pub struct Turns {
-    queue: Mutex<Queue<oneshot::Sender<()>>>,
-    clock: Box<dyn Fn() -> Mono + Send + Sync>,
-}
+#[derive(Default)]
+pub struct Turns(Mutex<Queue<oneshot::Sender<u64>>>);
 
 /// A turn, or the wait for one. It ends when this is dropped.
 pub struct Turn<'a> {
     turns: &'a Turns,
-    sender: Sender,
-    ticket: u64,
-    began: Option<Mono>,
+    flow: usize,
+    place: Place,
+    /// Brings the amount that the request holds once it has its turn.
+    grant: Option<oneshot::Receiver<u64>>,
+    measured: Option<u64>,
+    counts: Counts,
+}
+
+impl Counts {
+    pub fn add(&mut self, other: Counts) {
+        self.requests += other.requests;
+        self.cost += other.cost;
+        self.waited = self.waited.saturating_add(other.waited);
+        self.refused += other.refused;
+        self.overloaded += other.overloaded;
+    }
 }
 
 impl Turns {
-    pub fn new(count: usize, clock: impl Fn() -> Mono + Send + Sync + 'static) -> Turns {
-        Turns { queue: Mutex::new(Queue::new(count)), clock: Box::new(clock) }
+    /// Joins the queue. The request may run once `Turn::wait` has ended.
+    pub fn join(&self, sender: Sender, demand: Demand) -> Turn<'_> {
+        let mut grant = None;
+        let (flow, place) = self.queue().join(sender, demand, || {
+            let (sender, receiver) = oneshot::channel();
+            grant = Some(receiver);
+            sender
+        });
+        let counts = Counts { requests: 1, cost: demand.cost.unwrap_or(1), ..Counts::default() };
+        Turn { turns: self, flow, place, grant, measured: None, counts }
     }
 
-    /// Waits for a turn. The time for which it is held counts for the sender, also while replicas work.
-    pub async fn take(&self, sender: Sender) -> Turn<'_> {
-        let (grant, granted) = oneshot::channel();
-        let ticket = self.change(|queue| queue.join(&sender, grant));
-        let mut turn = Turn { turns: self, sender, ticket, began: None };
-        turn.began = granted.await.ok().map(|()| (self.clock)());
-        turn
+    /// Counts a request that a role's limit or a guardrail has refused.
+    #[cold]
+    pub fn count_refusal(&self, Sender { role, address, .. }: Sender, table: Option<TableId>) {
+        let flow = Flow { role, address, table, kind: Kind::Read };
+        self.queue().count(flow, Counts { refused: 1, ..Counts::default() });
     }
 
-    fn change<T>(&self, change: impl FnOnce(&mut Queue<oneshot::Sender<()>>) -> T) -> T {
-        let mut queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
-        let result = change(&mut queue);
-        while let Some(grant) = queue.grant() {
-            // A request that has just given up returns the turn with its `Turn`.
-            _ = grant.send(());
-        }
-        result
+    /// Sets the number of small requests that run at once.
+    pub fn set_budget(&self, budget: u64) {
+        let mut queue = self.queue();
+        queue.budget = budget.clamp(1, u32::MAX.into());
+        queue.grant_free();
+        wake(&mut queue);
+    }
+
+    /// Must be called every `limits::TURNS_TICK`. Returns whether the older window of the counts was dropped.
+    pub fn tick(&self, has_other_datacentres: bool) -> bool {
+        let mut queue = self.queue();
+        queue.has_other_datacentres = has_other_datacentres;
+        let is_new_window = queue.tick();
+        wake(&mut queue);
+        is_new_window
+    }
+
+    /// Notes that another node serves another client or table.
+    pub fn note_shared_elsewhere(&self) {
+        self.queue().note_shared_elsewhere();
+    }
+
+    /// The recent flows, with the counts of the current window and the one before.
+    pub fn loads(&self) -> Vec<FlowLoad> {
+        self.queue().loads()
+    }
+
+    fn queue(&self) -> MutexGuard<'_, Queue<oneshot::Sender<u64>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Runs under the queue's lock, so that a request that gives up finds either its ticket or its grant.
+fn wake(queue: &mut Queue<oneshot::Sender<u64>>) {
+    if !queue.granted.is_empty() {
+        queue.granted.drain(..).for_each(|(grant, amount)| _ = grant.send(amount));
+    }
+}
+
+impl Turn<'_> {
+    pub fn must_wait(&self) -> bool {
+        self.grant.is_some()
+    }
+
+    /// Waits for the turn. The refusal names no other client.
+    pub async fn wait(&mut self, timeout: Duration) -> Result<(), Overload> {
+        let Some(grant) = &mut self.grant else { return Ok(()) };
+        let began = Instant::now();
+        let granted = tokio::time::timeout(timeout, grant).await;
+        self.counts.waited = began.elapsed();
+        let Ok(Ok(amount)) = granted else {
+            self.counts.cost = 0;
+            self.note_overload();
+            return Err(Overload { what: "turns/client".into(), load: Load::Late });
+        };
+        (self.place, self.grant) = (Place::Holds(amount), None);
+        Ok(())
+    }
+
+    /// Records the cost that the answer shows, by which the flow's next requests are estimated.
+    pub fn note_cost(&mut self, cost: u64) {
+        (self.measured, self.counts.cost) = (Some(cost), cost);
+    }
+
+    /// Records that a full queue has refused the request.
+    pub fn note_overload(&mut self) {
+        (self.counts.refused, self.counts.overloaded) = (1, 1);
     }
 }
 
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
-        let held = self.began.map_or(Duration::ZERO, |began| (self.turns.clock)().since(began));
-        self.turns.change(|queue| queue.leave(&self.sender, self.ticket, held));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use futures::FutureExt;
-
-    #[test]
-    fn a_request_that_is_dropped_before_or_after_its_grant_keeps_no_turn() {
-        let turns = Turns::new(1, Mono::default);
-        let take = || Box::pin(turns.take(Sender { role: None, weight: 1, address: [10, 0, 0, 1].into() }));
-        let first = take().now_or_never().unwrap();
-        let [mut early, mut late, mut last] = [take(), take(), take()];
-        assert!([&mut early, &mut late, &mut last].into_iter().all(|it| it.now_or_never().is_none()));
-        drop(early);
-        drop(first);
-        assert!((&mut last).now_or_never().is_none());
-        drop(late);
-        assert!(last.now_or_never().is_some());
+        let mut queue = self.turns.queue();
+        let granted = self.grant.as_mut().and_then(|grant| grant.try_recv().ok());
+        queue.leave(self.flow, granted.map_or(self.place, Place::Holds), self.measured, self.counts);
+        wake(&mut queue);
     }
 }

@@ -610,9 +610,10 @@ impl Process {
 
     pub fn handle(&mut self, message: Message, step: &mut Step) {
         match message {
-            Message::Apply { shard, ops } => self.shard(shard, step, |machine, _, effects| {
-                machine.apply(ops, effects);
-            }),
+            Message::Apply { shard, ops } => {
+                let now = self.now();
+                self.shard(shard, step, |machine, _, effects| _ = machine.apply(ops, now, effects));
+            }
             Message::Read { shard, ops } => self.shard_read(shard, ops, step),
             Message::ReadRange { shard, question } => {
                 let read = self.storage.shards[shard].read_range(*question);

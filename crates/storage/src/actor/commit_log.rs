@@ -30,6 +30,8 @@ pub struct CommitLogActor {
     watches: Mutex<Watches>,
     /// As it was logged last.
     is_disk_scarce: bool,
+    /// As the shards were told last.
+    is_nearly_full: bool,
     metrics: LogMetrics,
     logger: Logger,
 }
@@ -76,7 +78,17 @@ impl CommitLogActor {
     ) -> Self {
         let machine = CommitLogMachine::new(log, sync, clock.mono());
         let (shards, watches) = (BTreeMap::new(), Mutex::default());
-        CommitLogActor { machine, clock, shards, copier, watches, is_disk_scarce: false, metrics, logger }
+        CommitLogActor {
+            machine,
+            clock,
+            shards,
+            copier,
+            watches,
+            is_disk_scarce: false,
+            is_nearly_full: false,
+            metrics,
+            logger,
+        }
     }
 
     fn watches(&mut self) -> &mut Watches {
@@ -90,6 +102,10 @@ impl CommitLogActor {
         }
         let mut effects = Vec::new();
         self.machine.step(began, event, &mut effects);
+        let nearly_full = self.machine.log().nearly_full();
+        if std::mem::replace(&mut self.is_nearly_full, nearly_full.is_some()) != nearly_full.is_some() {
+            self.shards.keys().for_each(|shard| self.tell(*shard, super::shard::LogNearlyFull(nearly_full.clone())));
+        }
         for effect in effects {
             match effect {
                 CommitLogEffect::Write => ctx.after_drain(Self::write),
@@ -162,6 +178,7 @@ impl Handler<Attach> for CommitLogActor {
     fn handle(&mut self, Attach { shard, handle }: Attach, ctx: &mut Self::Context) {
         self.shards.insert(shard, handle);
         self.step(CommitLogEvent::Attached { shard }, ctx);
+        self.tell(shard, super::shard::LogNearlyFull(self.machine.log().nearly_full()));
     }
 }
 

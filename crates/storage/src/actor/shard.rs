@@ -101,6 +101,11 @@ pub(super) struct Logged {
 /// Asks for a flush, because the log is too long and this shard holds its oldest segment.
 pub(super) struct FlushForLog;
 
+/// The refusal of a commit log that is nearly full; None once it has room again.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(super) struct LogNearlyFull(pub Option<kula_types::Overload>);
+
 /// The free disk space, when it becomes scarce or ceases to be, and repeatedly while it is.
 pub(super) struct SpaceChanged {
     pub space: SpaceStatus,
@@ -418,7 +423,8 @@ impl Handler<ShardWrites> for ShardActor {
     type Result = ();
 
     fn handle(&mut self, ShardWrites { writes }: ShardWrites, ctx: &mut Self::Context) {
-        let refused = self.step(ctx, |machine, effects| machine.apply(writes, effects));
+        let now = self.clock.mono();
+        let refused = self.step(ctx, |machine, effects| machine.apply(writes, now, effects));
         self.metrics.refused(refused);
     }
 }
@@ -549,6 +555,14 @@ impl Handler<FlushForLog> for ShardActor {
 
     fn handle(&mut self, FlushForLog: FlushForLog, ctx: &mut Self::Context) {
         self.step(ctx, ShardMachine::flush_for_log);
+    }
+}
+
+impl Handler<LogNearlyFull> for ShardActor {
+    type Result = ();
+
+    fn handle(&mut self, LogNearlyFull(refusal): LogNearlyFull, ctx: &mut Self::Context) {
+        self.step(ctx, |machine, _| machine.log_is(refusal));
     }
 }
 

@@ -401,6 +401,15 @@ impl CommitLog {
         self.log.bytes() >= self.total
     }
 
+    /// The refusal for tables that write much, once only the room for the others is left. A log of few segments keeps none.
+    pub(crate) fn nearly_full(&self) -> Option<kula_types::Overload> {
+        let kept = self.total / crate::limits::LIGHT_LOG_SHARE;
+        let [held, max] =
+            [self.log.bytes(), self.total - kept].map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
+        (kept >= self.segment && held >= max)
+            .then(|| kula_types::Overload::bytes(&"storage/commitlog".into(), held, max))
+    }
+
     /// Refuses while the log is full: flushes make room.
     pub fn check_not_full(&self) -> Result<(), StorageError> {
         if !self.is_full() {

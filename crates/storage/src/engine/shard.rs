@@ -347,6 +347,18 @@ impl Shard {
         write: &Incoming<'_>,
         bytes_max: usize,
         pending_bytes: usize,
+        why: (&Arc<str>, Option<&StorageError>),
+    ) -> Option<StorageError> {
+        self.refuses_beyond(0, write, bytes_max, pending_bytes, why)
+    }
+
+    /// As `refuses`, for a write that may exceed the bounds of memory by `spare` bytes.
+    pub(crate) fn refuses_beyond(
+        &self,
+        spare: usize,
+        write: &Incoming<'_>,
+        bytes_max: usize,
+        pending_bytes: usize,
         (path, flush_waits): (&Arc<str>, Option<&StorageError>),
     ) -> Option<StorageError> {
         let Incoming { mutation, bytes, began } = *write;
@@ -354,9 +366,9 @@ impl Shard {
             return Some(StorageError::TooLarge { bytes, bytes_max });
         }
         let pending_bytes = pending_bytes + bytes;
-        let full = if pending_bytes > limits::LOG_PENDING_BYTES_MAX {
+        let full = if pending_bytes > limits::LOG_PENDING_BYTES_MAX + spare {
             Some(Overload::bytes(path, pending_bytes, limits::LOG_PENDING_BYTES_MAX))
-        } else if self.is_full(pending_bytes) {
+        } else if self.is_full_beyond(spare, pending_bytes) {
             let bytes = self.memtable_bytes_with(self.heap_bytes().saturating_add(pending_bytes));
             Some(Overload::bytes(path, bytes, self.memory.account().bytes_max()))
         } else {
@@ -429,8 +441,13 @@ impl Shard {
 
     /// Whether `bytes` more would exceed this shard's memory bound or that of all shards.
     pub fn is_full(&self, bytes: usize) -> bool {
+        self.is_full_beyond(0, bytes)
+    }
+
+    fn is_full_beyond(&self, spare: usize, bytes: usize) -> bool {
         let bytes = self.heap_bytes().saturating_add(bytes);
-        bytes > self.budget.heap_max || self.memtable_bytes_with(bytes) > self.memory.account().bytes_max()
+        bytes.saturating_sub(spare) > self.budget.heap_max
+            || self.memtable_bytes_with(bytes).saturating_sub(spare) > self.memory.account().bytes_max()
     }
 
     /// Memory of the active and the frozen memtable, with their indexes.

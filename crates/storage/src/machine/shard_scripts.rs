@@ -174,7 +174,7 @@ impl Script {
         let encoded = mutation.encode();
         let op = ShardWrite { is_hint, ..ShardWrite::new(mutation, encoded, Reply::ignored()) };
         let mut effects = Vec::new();
-        self.machine.apply(vec![op], &mut effects);
+        self.machine.apply(vec![op], Mono::default(), &mut effects);
         let until = Position { segment: 1, offset: self.writes };
         self.event(|machine, _, effects| {
             machine.logged(1, &Ok(until), Mono::default(), effects);
@@ -405,7 +405,7 @@ fn a_second_try_of_a_request_makes_no_second_sibling() {
     for (write, refused) in [(sibling(2, 7), 1), (sibling(1, 7), 0), (sibling(3, 8), 0)] {
         let encoded = write.encode();
         let op = ShardWrite { began: Some(Mono::default()), ..ShardWrite::new(write, encoded, Reply::ignored()) };
-        assert_eq!(script.machine.apply(vec![op], &mut Vec::new()), refused);
+        assert_eq!(script.machine.apply(vec![op], Mono::default(), &mut Vec::new()), refused);
     }
 }
 

@@ -4,6 +4,7 @@ use super::{
     Effect, ShardMachine, WaitingRead, Wake,
     loss_budget::{BlindChecks, LossBudget},
     waiting_siblings::WaitingSiblings,
+    write_rates::WriteRates,
 };
 use crate::{
     CompareCopies, ShardWrite, StorageError, WritesChecked,
@@ -31,6 +32,10 @@ pub(super) struct Writes {
     pub blind_checks: BlindChecks,
     /// Acknowledgements that are delayed to slow writers down, oldest first. Each `Wake::HeldBack` sends one entry.
     held_back: VecDeque<Vec<Reply<Result<(), StorageError>>>>,
+    /// The tables' recent writes; None while the shard is not behind.
+    rates: Option<WriteRates>,
+    /// The refusal of a commit log whose last room is kept for tables that write little.
+    nearly_full_log: Option<Overload>,
 }
 
 struct Pending {
@@ -41,6 +46,8 @@ struct Pending {
     basis: Option<Basis>,
     /// Whether the client gave a timestamp and no context.
     is_blind: bool,
+    /// As `WriteRates::is_light`.
+    is_light: bool,
     reply: Reply<Result<(), StorageError>>,
 }
 
@@ -66,12 +73,17 @@ impl Writes {
 
 impl ShardMachine {
     /// Accepts or refuses each write. Returns the number of refusals.
-    pub fn apply(&mut self, ops: Vec<ShardWrite>, effects: &mut Vec<Effect>) -> usize {
+    pub fn apply(&mut self, ops: Vec<ShardWrite>, now: Mono, effects: &mut Vec<Effect>) -> usize {
         let (mut batch, mut encoded) = (Vec::with_capacity(ops.len()), Vec::with_capacity(ops.len()));
         let (mut refused, mut changes) = (0, Vec::new());
+        let light_max = self.shard.flush_bytes() / limits::LIGHT_TABLE_SHARE;
+        self.writes.rates = self.is_under_pressure().then(|| self.writes.rates.take().unwrap_or_default());
         for op in ops {
+            let rates = self.writes.rates.as_mut();
+            let is_light = rates.is_some_and(|it| it.is_light(op.mutation.table, op.encoded.len(), light_max, now));
             let siblings = Siblings::most_in(&op.mutation.delta);
-            let refusal = self.refusal(&op, siblings, &batch).or_else(|| self.refusal_for_future(&op, effects));
+            let refusal =
+                self.refusal(&op, siblings, is_light, &batch).or_else(|| self.refusal_for_future(&op, effects));
             if let Some(error) = refusal.or_else(|| op.sibling_cap.then(|| self.check_row_sizes(&op.mutation).err())?) {
                 refused += 1;
                 if planted(Mutant::RefusalIsAck) {
@@ -86,7 +98,15 @@ impl ShardMachine {
             self.writes.waiting_siblings.add(op.mutation.token, siblings);
             let is_blind = op.began.is_none() && op.basis == Some(Basis::Nothing);
             let ShardWrite { mutation, basis, reply, .. } = op;
-            batch.push(Pending { mutation, encoded_bytes: op.encoded.len(), siblings, basis, is_blind, reply });
+            batch.push(Pending {
+                mutation,
+                encoded_bytes: op.encoded.len(),
+                siblings,
+                basis,
+                is_blind,
+                is_light,
+                reply,
+            });
             if op.is_change {
                 changes.push((encoded.len(), if op.is_bulk { ChangeKind::Bulk } else { ChangeKind::Write }));
                 // The part comes first, so that no crash keeps the data without its change.
@@ -101,6 +121,20 @@ impl ShardMachine {
             effects.push(Effect::Append { encoded, changes });
         }
         refused
+    }
+
+    /// Notes whether the commit log is nearly full.
+    pub(crate) fn log_is(&mut self, nearly_full: Option<Overload>) {
+        self.writes.nearly_full_log = nearly_full;
+    }
+
+    /// Whether writes are slowed or refused, or soon may be.
+    fn is_under_pressure(&self) -> bool {
+        let Writes { pending_bytes, nearly_full_log, .. } = &self.writes;
+        self.shard.overlap() >= limits::OVERLAP_SLOWS / 2
+            || nearly_full_log.is_some()
+            || *pending_bytes > limits::LOG_PENDING_BYTES_MAX / 4
+            || self.shard.is_full(pending_bytes + self.shard.flush_bytes() / 2)
     }
 
     /// Answers, or returns the read that does so on a thread that may wait for the device.
@@ -124,7 +158,7 @@ impl ShardMachine {
 
     /// The error, if any, that refuses a write which adds up to `siblings` to a cell. `batch` holds the writes accepted
     /// before it in the same message.
-    fn refusal(&self, op: &ShardWrite, siblings: Siblings, batch: &[Pending]) -> Option<StorageError> {
+    fn refusal(&self, op: &ShardWrite, siblings: Siblings, is_light: bool, batch: &[Pending]) -> Option<StorageError> {
         if self.is_stopping {
             return Some(StorageError::ShuttingDown);
         }
@@ -132,14 +166,17 @@ impl ShardMachine {
         if is_full && op.mutation.delta.has_values() {
             return Some(StorageError::DiskFull { wrote: false });
         }
-        let counts =
-            [(self.shard.overlap(), limits::OVERLAP_REFUSES), (self.shard.live().len(), limits::SSTABLES_REFUSES)];
+        let overlap_max = if is_light { limits::OVERLAP_REFUSES_LIGHT } else { limits::OVERLAP_REFUSES };
+        let counts = [(self.shard.overlap(), overlap_max), (self.shard.live().len(), limits::SSTABLES_REFUSES)];
         if let Some((count, max)) = counts.into_iter().find(|(count, max)| count >= max) {
             return Some(StorageError::Overloaded(Overload::count(&"storage/compaction".into(), count, max)));
         }
         let why = (&self.path, self.jobs.flush_waits.as_ref());
+        let Writes { mutation_bytes_max, pending_bytes, .. } = self.writes;
+        let spare = if is_light { self.shard.flush_bytes() / limits::LIGHT_SPARE_SHARE } else { 0 };
+        let refusal = self.shard.refuses_beyond(spare, &op.incoming(), mutation_bytes_max, pending_bytes, why);
         let refusal =
-            self.shard.refuses(&op.incoming(), self.writes.mutation_bytes_max, self.writes.pending_bytes, why);
+            refusal.or_else(|| self.writes.nearly_full_log.clone().filter(|_| !is_light).map(StorageError::Overloaded));
         let is_capped = op.sibling_cap && siblings != Siblings::default();
         refusal.or_else(|| if is_capped { self.crowded(&op.mutation, batch) } else { None })
     }
@@ -184,7 +221,9 @@ impl ShardMachine {
         let delay = if outcome.is_ok() && !self.is_stopping { ack_delay(self.shard.overlap()) } else { Duration::ZERO };
         let (mut writes, mut held_back) = (0, Vec::new());
         let mut checked = WritesChecked::default();
-        for Pending { mutation, encoded_bytes, siblings, basis, is_blind, reply } in batches.into_iter().flatten() {
+        for Pending { mutation, encoded_bytes, siblings, basis, is_blind, is_light, reply } in
+            batches.into_iter().flatten()
+        {
             writes += 1;
             self.writes.pending_bytes -= encoded_bytes;
             self.writes.waiting_siblings.remove(mutation.token, siblings);
@@ -201,7 +240,7 @@ impl ShardMachine {
                 self.row_sizes.joined(&mutation);
                 self.shard.join(*until, mutation, encoded_bytes, now);
             }
-            if !delay.is_zero() {
+            if !delay.is_zero() && !is_light {
                 held_back.push(reply);
                 continue;
             }
@@ -252,8 +291,8 @@ impl ShardMachine {
     }
 }
 
-/// Delay of acknowledgements when `overlap` SSTables share a token. The delay slows all writers down evenly, so that
-/// merges can catch up.
+/// Delay of acknowledgements when `overlap` SSTables share a token. The delay slows the writers of busy tables down evenly, so
+/// that merges can catch up.
 fn ack_delay(overlap: usize) -> Duration {
     let past = overlap.saturating_sub(limits::OVERLAP_SLOWS);
     let steps = u32::try_from(limits::OVERLAP_REFUSES - limits::OVERLAP_SLOWS).unwrap_or(u32::MAX);

@@ -117,6 +117,41 @@ fn writers_slow_down_and_are_then_refused_while_merges_fall_behind() {
     assert_eq!(storage.last_delay, Duration::ZERO);
 }
 
+// Promise: P9
+#[test]
+fn a_table_that_writes_little_is_neither_slowed_nor_refused_for_the_backlog_of_another() {
+    for (is_flushed, cause) in [(true, "storage/compaction"), (false, "storage/shard")] {
+        let config = StorageConfig {
+            shards: Some(1),
+            memtable_heap: 8 << 20,
+            memtable_cleanup_threshold: 0.4,
+            commitlog_total: 64 << 20,
+            commitlog_segment: 1 << 20,
+            ..tiny()
+        };
+        let mut storage = started(&SimDisk::new(2), &config);
+        let mut writer = Writer::new(8_000);
+        let refusal = loop {
+            let number = writer.sequence * u64::from(!is_flushed);
+            if let Err(error) = storage.apply(vec![writer.put(number)]) {
+                break error;
+            }
+            if is_flushed {
+                storage.ask_to_flush().unwrap();
+                storage.run_jobs_that(|job| !job.is_background()).unwrap();
+            }
+        };
+        assert!(refusal.to_string().contains(cause), "{refusal}");
+        for number in 0..5 {
+            let light = Mutation { table: TableId([2; 16]), ..writer.put(number).0 };
+            let encoded = light.encode();
+            storage.apply(vec![(light, encoded)]).unwrap();
+            assert_eq!(storage.last_delay, Duration::ZERO);
+            assert!(storage.apply(vec![writer.put(number)]).is_err());
+        }
+    }
+}
+
 // Promise: P12
 #[test]
 fn where_few_files_may_be_open_merges_make_room_for_flushes() {

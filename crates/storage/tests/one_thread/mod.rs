@@ -117,7 +117,7 @@ impl OneThread {
         }
         for (shard, ops) in (0..).zip(of_shard) {
             self.shard(shard, |machine, effects| {
-                machine.apply(ops, effects);
+                machine.apply(ops, kula_types::Mono::default(), effects);
             })?;
         }
         Ok(answers)

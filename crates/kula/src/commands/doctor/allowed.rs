@@ -92,7 +92,11 @@ fn log_line(text: &Value) -> Value {
     };
     let of_event = format!("@{}", line.get("event").and_then(Value::as_str).unwrap_or_default());
     let place = |name: &str| if allows("log", name) { "log" } else { of_event.as_str() };
-    line.iter().map(|(name, value)| (name.clone(), field(place(name), name, value))).collect()
+    let shown = |name: &str, value| match line.get("setting").and_then(Value::as_str) {
+        Some(key) if name == "value" && !allows("settings", key) => withheld(value),
+        _ => field(place(name), name, value),
+    };
+    line.iter().map(|(name, value)| (name.clone(), shown(name, value))).collect()
 }
 
 #[cfg(test)]
@@ -106,6 +110,7 @@ mod tests {
                 json!({ "event": "flushed", "bytes": 7, "msg": new, "new": new, "peer": new }),
                 json!({ "event": "new", "table": new, "bytes": new }),
                 json!({ "event": "flushed", "tables": { "canary": new } }),
+                json!({ "event": "setting_changed", "setting": "guardrails.partition_denylist", "value": new }),
                 json!([new]),
             ];
             let kept = of_node(&json!({
@@ -133,7 +138,13 @@ mod tests {
     #[test]
     fn each_setting_is_listed_or_known_to_hold_secrets() {
         let keys = kula_node::config::keys::KEYS.iter().map(|key| key.name);
-        let withheld = ["autoscale.program", "encryption.key", "encryption.previous_key"];
+        let withheld = [
+            "guardrails.partition_denylist",
+            "guardrails.partition_rate_limits",
+            "autoscale.program",
+            "encryption.key",
+            "encryption.previous_key",
+        ];
         assert_eq!(Vec::from_iter(keys.filter(|key| !allows("settings", key))), withheld);
     }
 }

@@ -15,7 +15,10 @@ use crate::{
     commands::members::OwnCluster,
 };
 use kula_clock::stopwatch::now;
-use kula_operator::usage::UsageView;
+use kula_operator::{
+    load::LoadReport,
+    usage::{UsageReport, UsageView},
+};
 use kula_tls::Credentials;
 use serde::{Deserialize, de::DeserializeOwned};
 use std::{
@@ -45,6 +48,7 @@ struct Readings {
     nodes: BTreeMap<String, NodeReading>,
     history: Vec<u64>,
     usage: Option<UsageView>,
+    load: Option<LoadReport>,
 }
 
 struct NodeReading {
@@ -138,7 +142,8 @@ impl Monitor {
             }
         }
         let (time, history) = (kula_tls::date(kula_tls::now()), readings.history.clone());
-        Sample { format: FORMAT, time, requests: total.rates(), history, usage: readings.usage.clone(), ..sample }
+        let (usage, load) = (readings.usage.clone(), readings.load.clone());
+        Sample { format: FORMAT, time, requests: total.rates(), history, usage, load, ..sample }
     }
 
     fn lock(&self) -> MutexGuard<'_, Readings> {
@@ -179,7 +184,8 @@ impl Monitor {
     fn follow_usage(&self) {
         loop {
             let source = self.lock().source.clone();
-            let mut usage = get::<UsageView>(&self.client(&source), "/v1/usage").ok();
+            let report = get::<UsageReport>(&self.client(&source), "/v1/usage").ok();
+            let (mut usage, load) = report.map(|report| (report.usage, report.load)).unzip();
             if let Some(usage) = &mut usage {
                 usage.tables.truncate(USAGE_TABLES_MAX);
                 for table in &mut usage.tables {
@@ -187,7 +193,9 @@ impl Monitor {
                     table.largest.iter_mut().for_each(|it| it.key = None);
                 }
             }
-            self.lock().usage = usage;
+            let mut readings = self.lock();
+            (readings.usage, readings.load) = (usage, load.flatten());
+            drop(readings);
             sleep(USAGE_EVERY);
         }
     }

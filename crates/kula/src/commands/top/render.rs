@@ -14,6 +14,8 @@ const TABLE_LINES_MIN: usize = 3;
 const FOCUS_LINES_MIN: usize = 10;
 /// Lines of mailboxes on a printed page.
 const PRINTED_MAILBOX_LINES: usize = 10;
+/// Lines of clients on a printed page.
+const PRINTED_CLIENT_LINES: usize = 22;
 
 /// Exactly `size.rows` lines, with `footer` at the bottom.
 pub fn screen(title: &str, sample: &Sample, view: &View, footer: Vec<Line>, size: Size) -> Vec<Line> {
@@ -33,7 +35,16 @@ pub fn screen(title: &str, sample: &Sample, view: &View, footer: Vec<Line>, size
 /// The page for a pipe or a file, with every node, hint and task.
 pub fn page(sample: &Sample, columns: usize) -> Vec<Line> {
     let mut lines = header("kula top", sample, columns);
-    let heights = [usize::MAX, usize::MAX, usize::MAX, PRINTED_MAILBOX_LINES, usize::MAX, usize::MAX, usize::MAX];
+    let heights = [
+        usize::MAX,
+        usize::MAX,
+        usize::MAX,
+        PRINTED_MAILBOX_LINES,
+        PRINTED_CLIENT_LINES,
+        usize::MAX,
+        usize::MAX,
+        usize::MAX,
+    ];
     for (table, height) in
         tables(sample, View::default().orders, "").iter().zip(heights).filter(|(table, _)| table.is_shown())
     {

@@ -26,6 +26,9 @@ pub struct Sample {
     /// The busiest tables and statements, without keys: a recording may be passed on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub usage: Option<kula_operator::usage::UsageView>,
+    /// The clients, roles and tables with the most load.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub load: Option<kula_operator::load::LoadReport>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

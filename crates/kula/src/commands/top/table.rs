@@ -8,6 +8,7 @@ use super::{
 use crate::print;
 use kula_operator::{
     by_number,
+    load::{LoadReport, LoadView},
     usage::{StatementView, TableUsageView},
 };
 use kula_types::span::{in_words, micros_text};
@@ -22,14 +23,14 @@ pub enum Column {
 }
 use Column::{Number, Text};
 
-pub const TABLES: usize = 7;
+pub const TABLES: usize = 8;
 /// Index of the table of mailboxes.
 pub const MAILBOXES: usize = 3;
 /// Index of the table of memory accounts.
-const ACCOUNTS: usize = 6;
+const ACCOUNTS: usize = 7;
 /// The number of tables that are always shown. The others are left out while they are empty.
 pub const OF_NODES: usize = 4;
-/// The columns of nodes, hints, tasks, mailboxes, the schema's tables, statements, and memory accounts.
+/// The columns of nodes, hints, tasks, mailboxes, clients, the schema's tables, statements, and memory accounts.
 #[rustfmt::skip]
 pub const COLUMNS: [&[Column]; TABLES] = [
     &[Text("NODE", 6), Text("STATE", 12), Number("GET/S", 6), Number("PUT/S", 7), Number("ERR/S", 7), Number("P50", 8),
@@ -38,13 +39,14 @@ pub const COLUMNS: [&[Column]; TABLES] = [
     &[Text("TASKS AT", 10), Text("PROGRESS", 10)],
     &[Text("MAILBOX", 25), Text("NODE", 7), Number("DEPTH", 7), Number("IN/S", 7), Number("WAIT P99", 11),
         Number("BUSY", 7), Number("SHED", 7)],
+    &[Text("CLIENT", 20), Text("ON", 16), Number("LOAD", 6), Number("REQ/S", 8), Number("WAIT", 8), Number("REFUSED/S", 11)],
     &[Text("TABLE", 16), Number("GET/S", 7), Number("P99", 8), Number("PUT/S", 7), Number("P99", 8), Number("DISK", 9),
         Number("TOMB/GET", 9), Number("HOT", 5), Number("LARGEST", 9)],
     &[Text("STATEMENT", 20), Number("RUNS/S", 8), Number("P99", 8), Number("LONGEST", 9), Number("MS/S", 8)],
     &[Text("MEMORY", 25), Text("NODE", 7), Number("HELD", 10), Number("MAX", 10), Number("FULL", 7), Number("REFUSED", 10)],
 ];
 const WHEN_EMPTY: [&str; TABLES] =
-    ["no nodes", "no hints", "no tasks", "no mailboxes", "no tables", "no statements", "no accounts"];
+    ["no nodes", "no hints", "no tasks", "no mailboxes", "no clients", "no tables", "no statements", "no accounts"];
 
 struct Cell {
     text: String,
@@ -159,6 +161,34 @@ fn table_row(it: &TableUsageView) -> Vec<Cell> {
     ]
 }
 
+fn load_row(client: &str, table: &str, it: &LoadView) -> Vec<Cell> {
+    vec![
+        text(client),
+        text(table),
+        number(Some(rounded(it.load_percent * 100.0)), |hundredths| format!("{}%", (hundredths + 50) / 100)),
+        number(Some(rounded(it.per_second)), print::count),
+        number(Some(rounded(it.wait_us)), latency),
+        trouble(Some(rounded(it.refused_per_second.ceil())), Style::Bad),
+    ]
+}
+
+/// The clients, and the sums of the roles and tables that have several of them.
+fn load_rows(LoadReport { clients, roles, tables, .. }: &LoadReport) -> Vec<Vec<Cell>> {
+    let has_several = |is_part: &dyn Fn(&LoadView) -> bool| clients.iter().filter(|it| is_part(it)).count() != 1;
+    let roles = roles.iter().filter(|role| has_several(&|it| it.role == role.role));
+    let tables = tables.iter().filter(|table| has_several(&|it| it.table == table.table));
+    let row = |it: &LoadView| {
+        let client = match (&it.role, it.address) {
+            (Some(role), Some(address)) => format!("{role} {address}"),
+            (Some(role), None) => format!("{role} (all)"),
+            (None, Some(address)) => address.to_string(),
+            (None, None) => "(all)".into(),
+        };
+        load_row(&client, it.table.as_deref().unwrap_or(if it.address.is_some() { "-" } else { "(all)" }), it)
+    };
+    clients.iter().chain(roles).chain(tables).map(row).collect()
+}
+
 fn statement_row(StatementView { text: statement, executions }: &StatementView) -> Vec<Cell> {
     vec![
         text(statement),
@@ -183,10 +213,12 @@ pub fn tables(sample: &Sample, orders: [Order; TABLES], filter: &str) -> [Table;
         }
         tables[ACCOUNTS].rows.extend(node.accounts.iter().map(|account| account_row(node, account)).filter(is_wanted));
     }
+    let of_clients = sample.load.iter().flat_map(load_rows);
+    tables[OF_NODES].rows.extend(of_clients.filter(|row| matches(&row[0].text) || matches(&row[1].text)));
     if let Some(usage) = &sample.usage {
         let rows: [Vec<_>; 2] =
             [usage.tables.iter().map(table_row).collect(), usage.costliest.iter().map(statement_row).collect()];
-        for (table, rows) in tables[OF_NODES..].iter_mut().zip(rows) {
+        for (table, rows) in tables[OF_NODES + 1..].iter_mut().zip(rows) {
             table.rows.extend(rows.into_iter().filter(|row| matches(&row[0].text)));
         }
     }

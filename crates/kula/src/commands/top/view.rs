@@ -31,9 +31,9 @@ pub struct View {
 }
 
 impl Default for View {
-    /// Nodes and tasks by name, hints by count, mailboxes by waiting time, tables by reads, statements by time.
+    /// Nodes and tasks by name, hints by count, mailboxes by waiting time, clients by load, tables by reads, statements by time.
     fn default() -> Self {
-        let orders = [0, 2, 0, 4, 1, 4, 5].map(|column| Order { column, is_reversed: false });
+        let orders = [0, 2, 0, 4, 2, 1, 4, 5].map(|column| Order { column, is_reversed: false });
         View { focus: 0, cursor: 0, orders, filter: String::new(), is_typing: false, is_brief: false }
     }
 }

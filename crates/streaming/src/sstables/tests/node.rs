@@ -130,7 +130,11 @@ impl Node {
         let mutation = Mutation { table, token, key, mid: Dot::new(Actor(9), 0, 1).unwrap(), previous: 0, delta };
         let (encoded, offset) = (mutation.encode(), self.writes.replace(self.writes.get() + 1) + 1);
         self.shard(self.sharding.shard_of(token), |machine, effects| {
-            machine.apply(vec![ShardWrite::new(mutation, encoded, Reply::ignored())], effects);
+            machine.apply(
+                vec![ShardWrite::new(mutation, encoded, Reply::ignored())],
+                kula_types::Mono::default(),
+                effects,
+            );
             machine.logged(1, &Ok(Position { segment: 1, offset }), Mono::default(), effects);
         });
     }

@@ -1,5 +1,9 @@
 //! The settings `guardrails.*`, and the statements that break them (`docs/operate/guardrails.md`). Pure.
 
+mod partitions;
+
+pub use partitions::{DeniedPartition, PartitionRate};
+
 use crate::{limits::TOMBSTONES_WARNED_ABOVE, protocol::Consistency};
 use kula_coordinator::{CellChange, RowAction, RowChange};
 use kula_schema::Table;
@@ -44,6 +48,8 @@ pub struct Guardrails {
     pub minimum_timestamp_warn_threshold: Option<Duration>,
     #[serde(with = "kula_types::span::or_off")]
     pub minimum_timestamp_fail_threshold: Option<Duration>,
+    pub partition_denylist: Vec<DeniedPartition>,
+    pub partition_rate_limits: Vec<PartitionRate>,
 }
 
 impl Default for Guardrails {
@@ -75,6 +81,8 @@ impl Default for Guardrails {
             maximum_timestamp_fail_threshold: None,
             minimum_timestamp_warn_threshold: None,
             minimum_timestamp_fail_threshold: None,
+            partition_denylist: Vec::new(),
+            partition_rate_limits: Vec::new(),
         }
     }
 }
@@ -156,6 +164,12 @@ pub(crate) fn worst(breaches: impl IntoIterator<Item = Option<Breach>>) -> Optio
 }
 
 impl Guardrails {
+    /// The limits of partitions, which hold for all front ends.
+    pub fn partition_limits(&self) -> Vec<kula_resources::PartitionLimit> {
+        let rates = self.partition_rate_limits.iter().map(|it| &it.0);
+        self.partition_denylist.iter().map(|it| &it.0).chain(rates).cloned().collect()
+    }
+
     pub fn of_filtering(&self) -> Option<Breach> {
         switched(settings!(self, allow_filtering_enabled, allow_filtering_warned), "ALLOW FILTERING")
     }
@@ -207,7 +221,8 @@ impl Guardrails {
             || self.minimum_timestamp_warn_threshold.or(self.minimum_timestamp_fail_threshold).is_some()
     }
 
-    fn concern_collections(&self) -> bool {
+    /// Whether `of_cells` can find anything.
+    pub fn concern_collections(&self) -> bool {
         let items = self.items_per_collection_warn_threshold | self.items_per_collection_fail_threshold;
         items | self.collection_size_warn_threshold | self.collection_size_fail_threshold > 0
     }
@@ -221,13 +236,18 @@ impl Guardrails {
         now: Timestamp,
     ) -> Option<Breach> {
         let of_times = changes.iter().map(|change| self.of_timestamp(change.timestamp.or(date)?, now));
+        worst(of_times.chain([self.of_cells(table, changes)]))
+    }
+
+    /// As `of_changes`, without the timestamps.
+    pub fn of_cells(&self, table: &Table, changes: &[RowChange]) -> Option<Breach> {
         let of_cells = changes.iter().filter(|_| self.concern_collections()).map(|change| match &change.action {
             RowAction::Insert { cells, .. } | RowAction::Update { cells, .. } | RowAction::UpdateStatics { cells } => {
                 self.of_collections(table, cells)
             }
             RowAction::DeleteRow { .. } | RowAction::DeleteRange { .. } | RowAction::DeletePartition => None,
         });
-        worst(of_times.chain(of_cells))
+        worst(of_cells)
     }
 
     fn of_timestamp(&self, given: Timestamp, now: Timestamp) -> Option<Breach> {

@@ -1,0 +1,144 @@
+//! The load of clients, roles and tables, and the members that reads avoid (`docs/operate/noisy-neighbour.md`).
+
+mod figures;
+mod view;
+
+pub use view::{LoadReport, LoadView};
+
+use crate::{Operator, codes, limits, survey::listed};
+use figures::{ClientLoad, NodeLoad};
+use futures::future::{join, join_all};
+use kula_clock::Clock;
+use kula_coordinator::Coordinators;
+use kula_types::{Mono, NodeId};
+use kula_wire::{Blob, Lane, Verb};
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Mutex, OnceLock, PoisonError},
+    time::Duration,
+};
+
+/// Asks for the receiver's `NodeLoad`, as JSON. From cluster format 7 on.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct AskLoad;
+
+impl Verb for AskLoad {
+    const CODE: u16 = 0x0737;
+    const NAME: &'static str = "ask_load";
+    const LANE: Lane = Lane::Urgent;
+    type Answer = Blob;
+}
+
+#[derive(Default)]
+pub(crate) struct LoadWatch {
+    parts: OnceLock<(Coordinators, slog::Logger)>,
+    times: Mutex<Times>,
+}
+
+#[derive(Default)]
+struct Times {
+    /// The starts of the current window of the counts, and of the one before.
+    windows: [Option<Mono>; 2],
+    /// The earliest time of the next line about an overload.
+    line_at: Mono,
+}
+
+impl Operator {
+    /// Lets the status name the replicas that these coordinators avoid, and the log the client that causes an overload.
+    #[doc(hidden)]
+    pub fn watch_load(&self, coordinators: Coordinators, log: slog::Logger) {
+        self.load.parts.get_or_init(|| (coordinators, log));
+    }
+
+    /// The sum over the members that answer.
+    #[doc(hidden)]
+    pub async fn load_report(&self) -> LoadReport {
+        let nodes = self.loads_of_members(limits::USAGE_TIMEOUT).await;
+        let ring = self.parts().ring.load();
+        let silent = ring.nodes.iter().filter(|node| !nodes.contains_key(&node.id)).map(|node| node.name.clone());
+        LoadReport::of(nodes.values(), silent.collect())
+    }
+
+    pub(crate) async fn load_warnings(&self) -> Vec<String> {
+        let nodes = self.loads_of_members(limits::VIEW_TIMEOUT).await;
+        let mut avoiding = BTreeMap::<NodeId, Vec<String>>::new();
+        for (by, load) in &nodes {
+            load.avoided.iter().for_each(|node| avoiding.entry(*node).or_default().push(self.name_of(*by)));
+        }
+        let avoided = avoiding.into_iter().map(|(node, by)| {
+            let (name, code) = (self.name_of(node), codes::MEMBER_AVOIDED.code);
+            format!("{name} answers late, so the reads of {} avoid it ({code})", listed(&by))
+        });
+        view::overload(nodes.values()).into_iter().chain(avoided).collect()
+    }
+
+    /// Ages the turns' counts, and logs an overload. Returns whether one busy client is alone at this node.
+    pub(crate) fn tick_turns(&self) -> bool {
+        let (parts, now) = (self.parts(), self.clock().mono());
+        let is_new_window = parts.registry.turns().tick(parts.ring.peek().datacentres_in_use() > 1);
+        let mut times = self.load.times.lock().unwrap_or_else(PoisonError::into_inner);
+        if is_new_window || times.windows[0].is_none() {
+            times.windows = [Some(now), times.windows[0]];
+        }
+        let is_line_due = now >= times.line_at;
+        drop(times);
+        let load = self.load_of_clients();
+        if let Some((_, log)) = self.load.parts.get().filter(|_| is_line_due)
+            && let Some(text) = view::overload([&load])
+        {
+            slog::warn!(log, "{text}"; "event" => "client_overloads", "code" => codes::CLIENT_OVERLOADS.code);
+            self.load.times.lock().unwrap_or_else(PoisonError::into_inner).line_at =
+                now.after(limits::OVERLOAD_LOGGED_EVERY);
+        }
+        matches!(&load.clients[..], [only] if only.rates.cost >= limits::BUSY_COST_MIN)
+    }
+
+    /// Makes a client that is alone at this node take turns if another node has another client, because they share the replicas.
+    pub(crate) async fn look_for_neighbours(&self) {
+        let nodes = self.loads_of_members(limits::VIEW_TIMEOUT).await;
+        let clients = BTreeSet::from_iter(nodes.values().flat_map(|node| &node.clients).map(|it| &it.name));
+        if clients.len() > 1 {
+            self.parts().registry.turns().note_shared_elsewhere();
+        }
+    }
+
+    pub(crate) async fn own_load(&self) -> NodeLoad {
+        NodeLoad { avoided: self.avoided().await, ..self.load_of_clients() }
+    }
+
+    async fn loads_of_members(&self, timeout: Duration) -> BTreeMap<NodeId, NodeLoad> {
+        let others = async {
+            if self.parts().ring.load().weighs_roles() {
+                self.ask_members(&AskLoad, timeout).await
+            } else {
+                BTreeMap::new()
+            }
+        };
+        let (own, others) = join(self.own_load(), others).await;
+        let read =
+            |(node, answer): (NodeId, Result<Blob, _>)| Some((node, serde_json::from_slice(&answer.ok()?.0).ok()?));
+        others.into_iter().filter_map(read).chain([(self.parts().me, own)]).collect()
+    }
+
+    fn load_of_clients(&self) -> NodeLoad {
+        let (schema, now) = (self.parts().schema.load(), self.clock().mono());
+        let [current, earlier] = self.load.times.lock().unwrap_or_else(PoisonError::into_inner).windows;
+        let span = now.since(earlier.or(current).unwrap_or(now));
+        let name = |table| schema.table(table).map(|table| format!("{}.{}", table.keyspace, table.name));
+        NodeLoad { clients: ClientLoad::of(self.parts().registry.turns().loads(), span, name), avoided: Vec::new() }
+    }
+
+    /// The slow members of this data centre. If all are slow, the cause lies elsewhere, and reads cannot avoid them.
+    async fn avoided(&self) -> Vec<NodeId> {
+        let Some((coordinators, _)) = self.load.parts.get() else { return Vec::new() };
+        let asked =
+            coordinators.avoided().into_iter().map(|it| tokio::time::timeout(limits::PART_TIMEOUT_OF_A_VIEW, it));
+        let slow = BTreeSet::from_iter(join_all(asked).await.into_iter().flatten().flatten().flatten());
+        let (ring, me) = (self.parts().ring.load(), self.parts().me);
+        let dc = ring.node(me).map(|node| &node.dc);
+        let near = ring.nodes.iter().filter(|it| it.id != me && Some(&it.dc) == dc && coordinators.reaches(it.id));
+        let (avoided, others): (Vec<_>, Vec<_>) = near.map(|node| node.id).partition(|node| slow.contains(node));
+        if others.is_empty() { Vec::new() } else { avoided }
+    }
+}
