@@ -43,7 +43,7 @@ from nodes import Node, wait_for
 from scale import cluster
 
 HEAVY_SOURCE, LIGHT_SOURCE = "127.0.0.8", "127.0.0.9"
-WARM_UP, SETTLE, STALL_WARM_UP, STALL_RECOVERY = 2, 11, 5, 10
+WARM_UP, STALL_WARM_UP, STALL_RECOVERY = 2, 5, 10
 BATCH_ROWS, TURN_SECONDS = 50, 0.25
 ENDINGS = [signal.SIGINT, signal.SIGTERM, signal.SIGHUP]
 INSERT = "INSERT INTO {t} (k, v) VALUES (?, ?)"
@@ -297,25 +297,32 @@ def in_turns(rings: Sequence[Cluster]) -> Iterator[None]:
         thread.join()
 
 
-def alone(stack: ExitStack, options: argparse.Namespace) -> bool:
-    prefix, rings, passed = options.address.rsplit(".", 2)[0], [], True
-    for at, binary in enumerate(options.binaries):
-        rings.append(start(stack, options, binary, f"{prefix}.{at}.1"))
-        rings[-1].create(options.neighbours)
-    print_head("neighbour", *(f"{it}, a second" for it in options.binaries), "errors", "ratio")
+def rates_in_turns(options: argparse.Namespace, binaries: Sequence[str], it: Neighbour) -> list[tuple[float, int]]:
+    """The rate and the errors of each binary. The clusters are new, so that no earlier table counts as a rival."""
+    prefix = options.address.rsplit(".", 2)[0]
+    with ExitStack() as stack:
+        rings = [start(stack, options, binary, f"{prefix}.{at}.1") for at, binary in enumerate(binaries)]
+        for ring in rings:
+            ring.create([it])
+            ring.rest()
+        floods = [flood(it.links(ring.heavy, ring.hosts), WARM_UP + options.seconds) for ring in rings]
+        reports = [in_process(stack, own) for own in floods]
+        stack.enter_context(in_turns(rings))
+        tallies = [list(own) for own in zip(*zip(*reports, strict=True), strict=True)]
+    # Each cluster has run for half of the time.
+    return [(2 * it.rate(own, WARM_UP), errors(it.name, own)) for own in tallies]
+
+
+def alone(_: ExitStack, options: argparse.Namespace) -> bool:
+    passed = True
+    print_head("neighbour", *(f"{it}, a second" for it in options.binaries), "errors", "ratio in each order", "ratio")
     for it in options.neighbours:
-        if options.settle:
-            # A node counts the table of the last neighbour as a rival for a while.
-            time.sleep(SETTLE)
-        with ExitStack() as clients:
-            floods = [flood(it.links(ring.heavy, ring.hosts), WARM_UP + options.seconds) for ring in rings]
-            reports = [in_process(clients, own) for own in floods]
-            clients.enter_context(in_turns(rings))
-            tallies = [list(own) for own in zip(*zip(*reports, strict=True), strict=True)]
-        # Each cluster has run for half of the time.
-        new, old = (2 * it.rate(own, WARM_UP) for own in tallies)
-        failed = " and ".join(f"{errors(it.name, own):,}" for own in tallies)
-        print_row(it.name, new, old, failed, f"{new / old if old else math.nan:.2f}")
+        # Two clusters of one binary can differ by a tenth, so each binary gets each place.
+        runs = [rates_in_turns(options, options.binaries[::step], it)[::step] for step in (1, -1)]
+        new, old = (math.sqrt(math.prod(run[at][0] for run in runs)) for at in (0, 1))
+        failed = " and ".join(f"{sum(run[at][1] for run in runs):,}" for at in (0, 1))
+        ratios = " and ".join(f"{own[0] / other[0] if other[0] else math.nan:.2f}" for own, other in runs)
+        print_row(it.name, new, old, failed, ratios, f"{new / old if old else math.nan:.2f}")
         passed &= new >= 0.95 * old > 0
     return passed
 
@@ -409,7 +416,6 @@ def parse() -> argparse.Namespace:
     add("--apart", action="store_true", help="the heavy client asks only node 1, and the light one only node 2")
     add("--same-address", action="store_true", help="both clients have one address")
     add("--roles", action="store_true", help="with TLS, and the roles heavy and light")
-    add("--settle", action=argparse.BooleanOptionalAction, default=True, help=f"alone: {SETTLE} s between neighbours")
     options = parser.parse_args()
     known = WEIGHED if options.part == "weights" else NEIGHBOURS
     names = list(dict.fromkeys(options.only or known))

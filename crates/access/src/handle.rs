@@ -53,6 +53,8 @@ pub(crate) struct Audit {
     report: Report,
     refusals: Mutex<Refusals>,
     refused: Counter,
+    /// The node's turns count the requests that a role's limit refuses.
+    registry: Registry,
 }
 
 /// A client's proof of its role.
@@ -129,9 +131,22 @@ impl Access {
         if self.0.clock.mono() < **self.0.published.lease.peek() { Ok(()) } else { Err(AccessError::Stale) }
     }
 
-    /// Admits a request of any front end, and counts it and the bytes that are known of it against the limits of its role.
+    /// Admits a request, and counts it and the bytes that are known of it against the limits of its role.
     pub fn admit(&self, principal: &Principal, bytes: impl FnOnce() -> usize) -> Result<Permit, AccessError> {
         principal.admit(self.0.clock.mono()).inspect(|permit| self.charge(permit, bytes))
+    }
+
+    /// As `admit`, for front ends. A refusal counts for the role and the address in `kula top`.
+    #[doc(hidden)]
+    #[inline]
+    pub fn admit_from(
+        &self,
+        principal: &Principal,
+        client: IpAddr,
+        bytes: impl FnOnce() -> usize,
+    ) -> Result<Permit, AccessError> {
+        let count = |_: &_| self.0.audit.registry.turns().count_refusal(crate::sender(Some(principal), client), None);
+        self.admit(principal, bytes).inspect_err(count)
     }
 
     /// As `Principal::decide`, for a way that cannot mask: reading a table with masks needs `UNMASK` too.
@@ -244,7 +259,7 @@ impl Audit {
     pub fn new(report: Report, registry: &Registry) -> Audit {
         let refused =
             registry.counter("kula_access_refused", "Logins, requests and commands that a role was refused", &[]);
-        Audit { report, refusals: Mutex::default(), refused }
+        Audit { report, refusals: Mutex::default(), refused, registry: registry.clone() }
     }
 
     /// Reports the number of refusals that got no line of their own, once their window is over.

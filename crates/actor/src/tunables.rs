@@ -24,6 +24,8 @@ pub struct Tunables {
     pub short_pages: Tunable<bool>,
     pub force_removals: Tunable<bool>,
     pub statement_timeout: Tunable<Option<Duration>>,
+    /// Whether any of `guardrails.*` differs from its default. Statements skip the checks otherwise.
+    pub has_guardrails: Tunable<bool>,
 }
 
 /// A value that replaces the configured one. It fits one word, because every request reads its timeout.

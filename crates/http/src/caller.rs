@@ -10,7 +10,6 @@ use actix_web::{
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use kula_access::{Access, AccessError, Credentials, Permission, Permit, Principal, Resource};
-use kula_resources::Turns;
 use kula_tls::ClientCertificate;
 use std::{
     cell::OnceCell,
@@ -32,12 +31,7 @@ pub struct Caller {
 
 impl Caller {
     /// A password goes before a certificate, which a client may present without being asked to.
-    pub async fn log_in(
-        access: &Access,
-        turns: &Turns,
-        request: &HttpRequest,
-        need: Need<'_>,
-    ) -> Result<Caller, Problem> {
+    pub async fn log_in(access: &Access, request: &HttpRequest, need: Need<'_>) -> Result<Caller, Problem> {
         let address = request.peer_addr().map_or(Ipv4Addr::UNSPECIFIED.into(), |address| address.ip());
         let principal = match (request.headers().get(AUTHORIZATION), request.conn_data::<ClientCertificate>()) {
             (Some(header), _) => match basic(header).as_deref().and_then(credentials) {
@@ -49,8 +43,7 @@ impl Caller {
         };
         let principal = principal.map_err(|error| refused_login(error, need))?;
         // The body is charged when it has been read.
-        let count = |_: &AccessError| turns.count_refusal(kula_access::sender(Some(&principal), address), None);
-        let permit = access.admit(&principal, || 0).inspect_err(count)?;
+        let permit = access.admit_from(&principal, address, || 0)?;
         Ok(Caller { access: access.clone(), principal, address, command: OnceCell::new(), permit })
     }
 

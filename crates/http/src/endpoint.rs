@@ -122,7 +122,7 @@ impl Endpoint {
                 let (route, method) = (route?, request.method());
                 let need = Need::of(&route, method);
                 if let Some(access) = &front.access {
-                    authorize(front, access, request, need, caller).await?;
+                    authorize(access, request, need, caller).await?;
                     let has_slot = if caller.get().is_some() { held.log_in() } else { admitted };
                     if !is_spared {
                         has_slot?;
@@ -201,7 +201,6 @@ impl Endpoint {
 
 /// Logs the client in, and refuses a role that lacks the route's permission.
 async fn authorize(
-    front: &Front,
     access: &Access,
     request: &HttpRequest,
     need: Need<'_>,
@@ -210,7 +209,7 @@ async fn authorize(
     if need == Need::Nothing {
         return Ok(());
     }
-    let logged_in = Caller::log_in(access, front.keys.coordinators().turns(), request, need).await?;
+    let logged_in = Caller::log_in(access, request, need).await?;
     let caller = caller.get_or_init(|| logged_in);
     match need {
         Need::Permission(permission, resource) => {

@@ -1,6 +1,7 @@
 //! The route of a key's history: its versions, who coordinated each, and what they replaced.
 
 use crate::{
+    admission::end_turn,
     answer::{self, Participation, SiblingJson},
     data::Keyed,
     front::Front,
@@ -47,10 +48,10 @@ pub(crate) async fn get(front: &Front, key: Keyed, request: &Request<'_>) -> Res
         return Err(route::parameter("resolve", "a history shows all versions").into());
     }
     let deadline = front.clock().mono().after(front.read_timeout(head));
-    let _turn = request.admission(front, deadline).read(&key.target).await?;
+    let turn = request.admission(front, deadline).read(&key.target).await?;
     let (reply, pending) = Reply::pair();
     front.keys.history(AskHistory { target: key.target, consistency: head.consistency, deadline, reply });
-    let answer = front.await_answer(deadline, pending).await?;
+    let answer = end_turn(turn, front.await_answer(deadline, pending).await, |_| None)?;
     let participation = Participation::of_history(&answer);
     if answer.history.is_empty() {
         return Err(Problem { headers: participation.headers().collect(), ..translate::no_such_key(None) });

@@ -23,7 +23,7 @@ use std::{net::IpAddr, rc::Rc, sync::Arc};
 pub struct Caller<'a> {
     pub shared: &'a Shared,
     pub slot: Rc<HeldSlot>,
-    address: IpAddr,
+    pub address: IpAddr,
     /// The role as it was at the login; `None` at a node without roles.
     principal: Option<Arc<Principal>>,
     has_sent_password: bool,

@@ -71,8 +71,7 @@ async fn authorized(
         return carry_out(caller, None, request, deadline_ms).await;
     };
     let principal = caller.resume(access)?;
-    let count = |_: &_| front.keys.coordinators().turns().count_refusal(caller.sender(Some(&principal)), None);
-    let permit = access.admit(&principal, || body_bytes).inspect_err(count)?;
+    let permit = access.admit_from(&principal, caller.address, || body_bytes)?;
     access.decide_unmasked(&principal, permission, table)?;
     record(Some(&principal))?;
     let served = carry_out(caller, Some(&principal), request, deadline_ms).await?;

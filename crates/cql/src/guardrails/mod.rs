@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt, time::Duration};
 
 /// The fields have Cassandra's names where it has the guardrail. A threshold of 0 is off.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Guardrails {
     pub allow_filtering_enabled: bool,
@@ -52,6 +52,7 @@ pub struct Guardrails {
     pub partition_rate_limits: Vec<PartitionRate>,
 }
 
+/// Invariant: the defaults object to nothing but tombstones, so statements skip the other checks while the defaults hold.
 impl Default for Guardrails {
     fn default() -> Self {
         Guardrails {
@@ -305,6 +306,15 @@ mod tests {
         assert_eq!(of(2, 10), None);
         assert_eq!(of(2, 20), Some(("page_size_warn_threshold", false)));
         assert_eq!(of(3, 21), Some(("page_size_fail_threshold", true)));
+    }
+
+    #[test]
+    fn the_defaults_object_to_nothing_that_statements_skip() {
+        let it = Guardrails::default();
+        let page = it.of_page(PageExtent { partitions: usize::MAX, slices: usize::MAX, page_size: usize::MAX });
+        let levels = Consistency::ALL.into_iter().flat_map(|level| [true, false].map(|kind| it.of_level(level, kind)));
+        let others = [page, it.of_filtering(), it.of_emptied_table(), it.of_dropped_keyspace()];
+        assert_eq!((worst(levels.chain(others)), it.concern_changes()), (None, false));
     }
 
     #[test]

@@ -5,12 +5,12 @@ use kula_types::{Name, Token};
 use serde::{Deserialize, Serialize};
 
 /// `KEYSPACE.TABLE:TOKEN`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct DeniedPartition(pub(super) PartitionLimit);
 
 /// `KEYSPACE.TABLE:TOKEN:RATE`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct PartitionRate(pub(super) PartitionLimit);
 

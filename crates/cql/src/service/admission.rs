@@ -15,6 +15,7 @@ pub(super) struct Admitted<'a> {
 
 impl<'a> Cluster<'a> {
     /// `cost` is None if only the answer shows it. The wait for the turn ends after `timeout`, and nothing is sent then.
+    #[inline]
     pub(super) async fn admit(
         &self,
         kind: Kind,
@@ -22,12 +23,15 @@ impl<'a> Cluster<'a> {
         timeout: Duration,
     ) -> Result<Admitted<'a>, Failure> {
         // The semaphore is never closed. It comes first, so that a statement of many parts does not run out of time behind its own.
-        let room = self.connection.room.acquire().await.ok();
+        // The boxes keep the waits out of the state of every request.
+        let room = match self.connection.room.try_acquire() {
+            Ok(room) => Some(room),
+            Err(_) => Box::pin(self.connection.room.acquire()).await.ok(),
+        };
         let Some(request) = self.request else { return Ok(Admitted { turn: None, _room: room }) };
         let demand = Demand { table: request.table(), kind, level: self.level, cost };
         let mut turn = self.coordinators().turns().join(request.sender(), demand);
         if turn.must_wait() {
-            // The box keeps the timer out of the state of every request.
             let waited = Box::pin(turn.wait(self.deadline(timeout).since(self.coordinators().clock().mono()))).await;
             request.is_held_back.update(|was| was || waited.is_err());
             let refused = |overload| CoordinatorError::Overloaded { overload, applied: Applied::No };
@@ -38,8 +42,9 @@ impl<'a> Cluster<'a> {
 }
 
 impl Admitted<'_> {
-    /// Ends the turn with its request's outcome. `cost` is that of a read's answer.
-    pub fn end<T>(mut self, outcome: &Result<T, Failure>, cost: impl FnOnce(&T) -> Option<u64>) {
+    /// Records the request's outcome for its turn. `cost` is that of a read's answer.
+    #[inline]
+    pub fn note<T>(&mut self, outcome: &Result<T, Failure>, cost: impl FnOnce(&T) -> Option<u64>) {
         let Some(turn) = &mut self.turn else { return };
         match outcome {
             Ok(answer) => cost(answer).into_iter().for_each(|cost| turn.note_cost(cost)),

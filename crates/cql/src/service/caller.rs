@@ -31,9 +31,15 @@ pub struct Origin<'a> {
 
 impl Caller {
     /// `logged_in` is the connection's role.
-    pub fn admit(access: &Access, logged_in: Option<&Principal>, operation: &Operation) -> Result<Caller, AccessError> {
+    pub fn admit(
+        access: &Access,
+        logged_in: Option<&Principal>,
+        client: IpAddr,
+        operation: &Operation,
+    ) -> Result<Caller, AccessError> {
         let principal = access.resume(logged_in.ok_or(AccessError::LoginNeeded)?)?;
-        Ok(Caller { access: access.clone(), permit: access.admit(&principal, || request_bytes(operation))?, principal })
+        let permit = access.admit_from(&principal, client, || request_bytes(operation))?;
+        Ok(Caller { access: access.clone(), permit, principal })
     }
 
     /// Counts bytes of the request or of its answer.

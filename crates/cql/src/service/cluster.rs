@@ -15,7 +15,7 @@ use crate::{
     select::{Reader, RowScan, RowSearch},
     system::{Named, SystemRow},
 };
-use kula_actor::Reply;
+use kula_actor::{Lost, Pending, Reply};
 use kula_coordinator::{
     AnswerCost, Cancellation, Change, ClientDate, CoordinatorError, Coordinators, Counted, IndexSearch, KeyRead,
     KeyWrite, KeysScan, ReadAnswer, ReadForm, RowSelection, RowsAnswer, RowsScan, ScanAnswer, ScanPosition,
@@ -143,9 +143,13 @@ impl<'a> Cluster<'a> {
         self.date.filter(|_| table.takes_timestamps() && !table.options.ignores_request_timestamps())
     }
 
-    pub(crate) async fn write_at(&self, write: PartitionWrite, consistency: Consistency) -> Result<(), Failure> {
+    pub(crate) fn write_at(
+        &self,
+        write: PartitionWrite,
+        consistency: Consistency,
+    ) -> impl Future<Output = Result<(), Failure>> {
         let timestamp = self.date_for(&write.table).map(ClientDate::OfRequest);
-        self.write_dated(write, consistency, timestamp, None).await
+        self.write_dated(write, consistency, timestamp, None)
     }
 
     async fn write_dated(
@@ -180,14 +184,14 @@ impl<'a> Cluster<'a> {
             Box::pin(Cluster { date: None, ..*self }.write_at(deletes, self.level)).await?;
         }
         let admitted = self.admit(Kind::Write, Some(1), self.coordinators().write_timeout()).await;
-        let admitted = admitted.map_err(|failure| if has_deletes { failure.after_a_write() } else { failure })?;
+        let mut admitted = admitted.map_err(|failure| if has_deletes { failure.after_a_write() } else { failure })?;
         let deadline = self.deadline(self.coordinators().write_timeout());
         let traced = self.trace.map(|trace| (trace, target.table.clone()));
         let request = Request { target, operation, context: None, op_id: None, level: self.level };
         let answer = self.connection.shared.parts.crdts.carry_out(request, deadline, traced.is_some()).await;
         let answer =
             answer.map_err(|error| self.or_time_limit(if has_deletes { error.after_a_write() } else { error }.into()));
-        admitted.end(&answer, |_| None);
+        admitted.note(&answer, |_| None);
         if let Some((trace, table)) = traced {
             trace.note("write", &table, answer.as_ref().map(|answer| (answer.timing, &answer.replicas[..])));
         }
@@ -202,20 +206,26 @@ impl<'a> Cluster<'a> {
         timeout: Duration,
         send: impl FnOnce(Mono, CoordinatorReply<T>),
     ) -> Result<T, Failure> {
-        let admitted = self.admit(kind, Some(cost), timeout).await?;
-        let answer = self.send(timeout, send).await;
-        admitted.end(&answer, |_| None);
+        let mut admitted = self.admit(kind, Some(cost), timeout).await?;
+        let answer = self.received(self.send(timeout, send).await);
+        admitted.note(&answer, |_| None);
         answer
     }
 
-    async fn send<T: Send + 'static>(
+    #[inline]
+    fn send<T: Send + 'static>(
         &self,
         timeout: Duration,
         send: impl FnOnce(Mono, CoordinatorReply<T>),
-    ) -> Result<T, Failure> {
+    ) -> Pending<Result<T, CoordinatorError>> {
         let (reply, answer) = Reply::pair();
         send(self.deadline(timeout), reply);
-        answer.await.map_err(|_| Failure::Lost)?.map_err(|error| self.or_time_limit(error.into()))
+        answer
+    }
+
+    #[inline]
+    fn received<T>(&self, answer: Result<Result<T, CoordinatorError>, Lost>) -> Result<T, Failure> {
+        answer.map_err(|_| Failure::Lost)?.map_err(|error| self.or_time_limit(error.into()))
     }
 
     /// As `ask`, unless nobody waits for the rows any more. Without a `cost`, that of the answer counts.
@@ -226,13 +236,13 @@ impl<'a> Cluster<'a> {
         send: impl FnOnce(Mono, CoordinatorReply<T>),
     ) -> Result<T, Failure> {
         // The client may leave while its read waits for a turn.
-        let admitted = self.admit(kind, cost, self.coordinators().read_timeout()).await?;
+        let mut admitted = self.admit(kind, cost, self.coordinators().read_timeout()).await?;
         if self.connection.is_closed.get() {
             return Err(Failure::ClientGone);
         }
         self.check_time()?;
-        let answer = self.send(self.coordinators().read_timeout(), send).await;
-        admitted.end(&answer, |answer| cost.is_none().then(|| answer.cost()));
+        let answer = self.received(self.send(self.coordinators().read_timeout(), send).await);
+        admitted.note(&answer, |answer| cost.is_none().then(|| answer.cost()));
         answer
     }
 

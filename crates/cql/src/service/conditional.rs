@@ -176,12 +176,12 @@ impl Cluster<'_> {
         selection: (RowSelection, Option<&Columns>),
         serial: Serial,
     ) -> Result<Counted<RowsAnswer>, Failure> {
-        let admitted = self.admit(Kind::Read, None, self.coordinators().read_timeout()).await?;
+        let mut admitted = self.admit(Kind::Read, None, self.coordinators().read_timeout()).await?;
         self.check_time()?;
         let (paxos, deadline) =
             (&self.connection.shared.parts.paxos, self.deadline(self.coordinators().read_timeout()));
         let page = paxos.read_page(table, key, selection, serial, deadline).await.map_err(Failure::from);
-        admitted.end(&page, |(answer, _)| Some(cost::DECISION + answer.cost()));
+        admitted.note(&page, |(answer, _)| Some(cost::DECISION + answer.cost()));
         let (answer, phases) = page?;
         self.trace.inspect(|trace| trace.note_phases(&phases));
         Ok(answer)

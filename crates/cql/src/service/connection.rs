@@ -79,13 +79,16 @@ impl Service for StatementService {
 
 impl RequestHandler for Handler {
     fn answer(&mut self, request: StatementRequest, session: &Session, reply: Reply<Response>) {
-        let StatementRequest { is_traced, mut operation } = request;
+        let StatementRequest { is_traced, operation } = request;
         self.0.client.get().inspect(|client| client.count_request());
-        let mut request = Request::new(self.0.clone(), session, is_traced);
+        let mut parts = Box::new((Request::new(self.0.clone(), session, is_traced), operation));
         // The task ends by its deadlines, or with the worker's thread. A panic drops `reply`, which tells the client.
         // The future has several KiB. Without the box, the runtime copies it many times between its start and its end.
-        // Memory that is allocated first lets the compiler build the future in place, which `Box::pin` would copy.
-        let task = Box::write(Box::new_uninit(), async move { reply.send(request.answer(&mut operation).await) });
+        // Memory that is allocated first lets the compiler build the future in place, if it captures only pointers.
+        let task = Box::write(Box::new_uninit(), async move {
+            let (request, operation) = &mut *parts;
+            reply.send(request.answer(operation).await);
+        });
         tokio::task::spawn_local(Box::into_pin(task));
     }
 

@@ -20,7 +20,7 @@ impl Request {
 
     #[inline]
     pub(super) fn guard(&self, check: impl FnOnce(&Guardrails) -> Option<Breach>) -> Result<(), ErrorMessage> {
-        match check(&self.shared().parts.guardrails.peek()) {
+        match self.shared().guardrails().and_then(|guardrails| check(&guardrails.peek())) {
             Some(breach) if self.is_guarded() => self.report(&breach),
             _ => Ok(()),
         }
@@ -28,7 +28,7 @@ impl Request {
 
     /// The guardrails for a check on another thread; None unless they concern this request's changes.
     pub(super) fn guardrails_of_changes(&self) -> Option<Arc<Guardrails>> {
-        Some(self.shared().parts.guardrails.load()).filter(|it| it.concern_collections() && self.is_guarded())
+        Some(self.shared().guardrails()?.load()).filter(|it| it.concern_collections() && self.is_guarded())
     }
 
     #[cold]

@@ -96,7 +96,8 @@ impl Request {
     pub(crate) async fn answer(&mut self, operation: &mut Operation) -> Response {
         self.shared().metrics.count_request(operation);
         let role = self.connection.role.get().map(Arc::as_ref);
-        match self.shared().parts.access.as_ref().map(|access| Caller::admit(access, role, operation)).transpose() {
+        let admit = |access| Caller::admit(access, role, self.client.ip(), operation);
+        match self.shared().parts.access.as_ref().map(admit).transpose() {
             Ok(caller) => self.caller = caller,
             Err(error) => {
                 if let AccessError::NoLogin { role } = &error {
@@ -104,8 +105,6 @@ impl Request {
                     origin.report(Some(error.code()), || "a request of a role that cannot log in any more".into());
                 }
                 if matches!(error, AccessError::Limited { .. }) {
-                    let sender = kula_access::sender(role, self.client.ip());
-                    self.shared().parts.coordinators.turns().count_refusal(sender, None);
                     Box::pin(self.connection.pace_refusal()).await;
                 }
                 let error = caller::refused(&error);

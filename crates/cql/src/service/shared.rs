@@ -128,6 +128,12 @@ impl Shared {
         self.registry.tunables().short_pages.get() == Some(true)
     }
 
+    /// The guardrails; None while all have their defaults, which only warn of tombstones.
+    #[inline]
+    pub fn guardrails(&self) -> Option<&Snapshot<crate::guardrails::Guardrails>> {
+        (self.registry.tunables().has_guardrails.get() != Some(false)).then_some(&self.parts.guardrails)
+    }
+
     /// The setting `cql.statement_timeout`.
     pub fn statement_timeout(&self) -> Option<std::time::Duration> {
         self.registry.tunables().statement_timeout.get().flatten()

@@ -148,6 +148,7 @@ fn unchangeable(key: &keys::Key) -> SettingsError {
 impl NodeTuner {
     pub fn store_guardrails(&self, guardrails: Guardrails) {
         self.registry.partition_limits().set(guardrails.partition_limits());
+        self.registry.tunables().has_guardrails.set(guardrails != Guardrails::default());
         self.guardrails.store(Arc::new(guardrails));
     }
 

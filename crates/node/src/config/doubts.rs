@@ -1,7 +1,7 @@
 //! Values of settings that are valid, but probably not what the operator means. They get a warning, and are taken.
 
 use super::{Config, changeable::with_value};
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 /// Sizes below this are likely a number without its unit.
 const BYTES_MIN: u64 = 64 << 10;
@@ -39,6 +39,13 @@ impl Config {
 pub fn doubt_about(key: &str, value: &str) -> Option<String> {
     let doubts = with_value(key, value).ok()?.config.doubts();
     doubts.into_iter().find(|(about, _)| *about == key).map(|(_, warning)| warning)
+}
+
+/// The keyspace and table of each partition that one value of a setting blocks or holds to a rate, without repeats.
+#[doc(hidden)]
+pub fn tables_named_by(key: &str, value: &str) -> BTreeSet<(String, String)> {
+    let limits = with_value(key, value).into_iter().flat_map(|it| it.config.guardrails.partition_limits());
+    limits.map(|limit| (limit.keyspace, limit.table)).collect()
 }
 
 #[cfg(test)]

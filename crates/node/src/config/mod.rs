@@ -13,7 +13,7 @@ mod peer_compression;
 pub use at_rest::{AuditSection, EncryptionSection};
 pub(crate) use changeable::NodeTuner;
 pub use changeable::{changeable_keys, is_changeable};
-pub use doubts::doubt_about;
+pub use doubts::{doubt_about, tables_named_by};
 pub use load::{Layers, Loaded, Origin, effective, load};
 pub use memory::memory_bytes;
 pub use peer_compression::PeerCompression;

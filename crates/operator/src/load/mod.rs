@@ -33,15 +33,8 @@ impl Verb for AskLoad {
 #[derive(Default)]
 pub(crate) struct LoadWatch {
     parts: OnceLock<(Coordinators, slog::Logger)>,
-    times: Mutex<Times>,
-}
-
-#[derive(Default)]
-struct Times {
-    /// The starts of the current window of the counts, and of the one before.
-    windows: [Option<Mono>; 2],
     /// The earliest time of the next line about an overload.
-    line_at: Mono,
+    line_at: Mutex<Mono>,
 }
 
 impl Operator {
@@ -76,20 +69,14 @@ impl Operator {
     /// Ages the turns' counts, and logs an overload. Returns whether one busy client is alone at this node.
     pub(crate) fn tick_turns(&self) -> bool {
         let (parts, now) = (self.parts(), self.clock().mono());
-        let is_new_window = parts.registry.turns().tick(parts.ring.peek().datacentres_in_use() > 1);
-        let mut times = self.load.times.lock().unwrap_or_else(PoisonError::into_inner);
-        if is_new_window || times.windows[0].is_none() {
-            times.windows = [Some(now), times.windows[0]];
-        }
-        let is_line_due = now >= times.line_at;
-        drop(times);
+        parts.registry.turns().tick(now, parts.ring.peek().datacentres_in_use() > 1);
         let load = self.load_of_clients();
-        if let Some((_, log)) = self.load.parts.get().filter(|_| is_line_due)
+        let mut line_at = self.load.line_at.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, log)) = self.load.parts.get().filter(|_| now >= *line_at)
             && let Some(text) = view::overload([&load])
         {
             slog::warn!(log, "{text}"; "event" => "client_overloads", "code" => codes::CLIENT_OVERLOADS.code);
-            self.load.times.lock().unwrap_or_else(PoisonError::into_inner).line_at =
-                now.after(limits::OVERLOAD_LOGGED_EVERY);
+            *line_at = now.after(limits::OVERLOAD_LOGGED_EVERY);
         }
         matches!(&load.clients[..], [only] if only.rates.cost >= limits::BUSY_COST_MIN)
     }
@@ -122,11 +109,10 @@ impl Operator {
     }
 
     fn load_of_clients(&self) -> NodeLoad {
-        let (schema, now) = (self.parts().schema.load(), self.clock().mono());
-        let [current, earlier] = self.load.times.lock().unwrap_or_else(PoisonError::into_inner).windows;
-        let span = now.since(earlier.or(current).unwrap_or(now));
+        let schema = self.parts().schema.load();
+        let (flows, span) = self.parts().registry.turns().loads(self.clock().mono());
         let name = |table| schema.table(table).map(|table| format!("{}.{}", table.keyspace, table.name));
-        NodeLoad { clients: ClientLoad::of(self.parts().registry.turns().loads(), span, name), avoided: Vec::new() }
+        NodeLoad { clients: ClientLoad::of(flows, span, name), avoided: Vec::new() }
     }
 
     /// The slow members of this data centre. If all are slow, the cause lies elsewhere, and reads cannot avoid them.

@@ -8,7 +8,7 @@ mod queue;
 #[cfg(test)]
 mod tests;
 
-use kula_types::{Consistency, Load, Overload, TableId};
+use kula_types::{Consistency, Load, Mono, Overload, TableId};
 use queue::{Place, Queue};
 use std::{
     net::IpAddr,
@@ -83,15 +83,21 @@ pub struct Turn<'a> {
     place: Place,
     /// Brings the amount that the request holds once it has its turn.
     grant: Option<oneshot::Receiver<u64>>,
-    measured: Option<u64>,
-    counts: Counts,
+    cost: u64,
+    /// Whether `cost` comes from the answer.
+    is_measured: bool,
+    is_refused: bool,
+    waited: Duration,
 }
 
 impl Counts {
     pub fn add(&mut self, other: Counts) {
         self.requests += other.requests;
         self.cost += other.cost;
-        self.waited = self.waited.saturating_add(other.waited);
+        // Few requests wait, and the sum of two spans takes longer than the test.
+        if !other.waited.is_zero() {
+            self.waited = self.waited.saturating_add(other.waited);
+        }
         self.refused += other.refused;
         self.overloaded += other.overloaded;
     }
@@ -106,8 +112,8 @@ impl Turns {
             grant = Some(receiver);
             sender
         });
-        let counts = Counts { requests: 1, cost: demand.cost.unwrap_or(1), ..Counts::default() };
-        Turn { turns: self, flow, place, grant, measured: None, counts }
+        let cost = demand.cost.unwrap_or(1);
+        Turn { turns: self, flow, place, grant, cost, is_measured: false, is_refused: false, waited: Duration::ZERO }
     }
 
     /// Counts a request that a role's limit or a guardrail has refused.
@@ -125,13 +131,12 @@ impl Turns {
         wake(&mut queue);
     }
 
-    /// Must be called every `limits::TURNS_TICK`. Returns whether the older window of the counts was dropped.
-    pub fn tick(&self, has_other_datacentres: bool) -> bool {
+    /// Must be called every `limits::TURNS_TICK`.
+    pub fn tick(&self, now: Mono, has_other_datacentres: bool) {
         let mut queue = self.queue();
         queue.has_other_datacentres = has_other_datacentres;
-        let is_new_window = queue.tick();
+        queue.tick(now);
         wake(&mut queue);
-        is_new_window
     }
 
     /// Notes that another node serves another client or table.
@@ -139,9 +144,9 @@ impl Turns {
         self.queue().note_shared_elsewhere();
     }
 
-    /// The recent flows, with the counts of the current window and the one before.
-    pub fn loads(&self) -> Vec<FlowLoad> {
-        self.queue().loads()
+    /// The recent flows, with the counts of the current window and the one before, and the time that these cover.
+    pub fn loads(&self, now: Mono) -> (Vec<FlowLoad>, Duration) {
+        self.queue().loads(now)
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue<oneshot::Sender<u64>>> {
@@ -166,9 +171,9 @@ impl Turn<'_> {
         let Some(grant) = &mut self.grant else { return Ok(()) };
         let began = Instant::now();
         let granted = tokio::time::timeout(timeout, grant).await;
-        self.counts.waited = began.elapsed();
+        self.waited = began.elapsed();
         let Ok(Ok(amount)) = granted else {
-            self.counts.cost = 0;
+            self.cost = 0;
             self.note_overload();
             return Err(Overload { what: "turns/client".into(), load: Load::Late });
         };
@@ -178,12 +183,12 @@ impl Turn<'_> {
 
     /// Records the cost that the answer shows, by which the flow's next requests are estimated.
     pub fn note_cost(&mut self, cost: u64) {
-        (self.measured, self.counts.cost) = (Some(cost), cost);
+        (self.cost, self.is_measured) = (cost, true);
     }
 
     /// Records that a full queue has refused the request.
     pub fn note_overload(&mut self) {
-        (self.counts.refused, self.counts.overloaded) = (1, 1);
+        self.is_refused = true;
     }
 }
 
@@ -191,7 +196,10 @@ impl Drop for Turn<'_> {
     fn drop(&mut self) {
         let mut queue = self.turns.queue();
         let granted = self.grant.as_mut().and_then(|grant| grant.try_recv().ok());
-        queue.leave(self.flow, granted.map_or(self.place, Place::Holds), self.measured, self.counts);
+        let refused = self.is_refused.into();
+        let counts = Counts { requests: 1, cost: self.cost, waited: self.waited, refused, overloaded: refused };
+        let measured = self.is_measured.then_some(self.cost);
+        queue.leave(self.flow, granted.map_or(self.place, Place::Holds), measured, counts);
         wake(&mut queue);
     }
 }

@@ -8,12 +8,13 @@ use crate::limits::{
     ALONE_FACTOR, DEBT_MAX, FAR_FACTOR, FIRST_ESTIMATE, FLOWS_MAX, HELD_ALONE, HELD_MAX, IDLE_TICKS_MAX, TURNS_DEFAULT,
     WINDOW_TICKS,
 };
-use kula_types::{Consistency, Map};
+use kula_types::{Consistency, Map, Mono};
 use std::{
     collections::{BTreeMap, BTreeSet},
     mem::take,
     net::IpAddr,
     sync::Arc,
+    time::Duration,
 };
 
 const ROOT: usize = 0;
@@ -32,11 +33,16 @@ pub(super) struct Queue<T> {
     roles: Map<Option<Arc<str>>, usize>,
     addresses: Map<(usize, IpAddr), usize>,
     flows: Map<Flow, usize>,
+    /// The flow of the last request. Requests come in runs from one connection, so this spares most of them the hash.
+    /// Invariant: it is in `flows`, because `tick` clears it before it frees any class.
+    last: Option<(Flow, usize)>,
     /// Whether the recent flows have several clients or tables.
     is_shared: bool,
     /// Ticks for which another node is still believed to have other clients.
     shared_elsewhere_for: u32,
     ticks: u32,
+    /// The starts of the current window of the counts, and of the one before.
+    windows: [Option<Mono>; 2],
     tickets: u64,
     /// Requests that have got their turn, each with what it holds, until the caller takes them.
     pub granted: Vec<(T, u64)>,
@@ -102,9 +108,11 @@ impl<T> Default for Queue<T> {
             roles: Map::default(),
             addresses: Map::default(),
             flows: Map::default(),
+            last: None,
             is_shared: false,
             shared_elsewhere_for: 0,
             ticks: 0,
+            windows: [None; 2],
             tickets: 0,
             granted: Vec::new(),
         }
@@ -176,9 +184,13 @@ impl<T> Queue<T> {
         }
     }
 
-    /// Forgets the flows that have been idle for long. Returns whether a new window of the counts begins.
-    pub fn tick(&mut self) -> bool {
+    /// Forgets the flows that have been idle for long.
+    pub fn tick(&mut self, now: Mono) {
         self.ticks = (self.ticks + 1) % WINDOW_TICKS;
+        if self.ticks == 0 || self.windows[0].is_none() {
+            self.windows = [Some(now), self.windows[0]];
+        }
+        self.last = None;
         self.shared_elsewhere_for = self.shared_elsewhere_for.saturating_sub(1);
         let idle_max = if self.flows.len() > FLOWS_MAX { 1 } else { IDLE_TICKS_MAX };
         let (classes, free) = (&mut self.classes, &mut self.free);
@@ -202,7 +214,6 @@ impl<T> Queue<T> {
         self.roles.retain(|_, class| stays(*class, &|it| it.children == 0));
         self.is_shared = self.flows.keys().next().is_some_and(|first| self.has_others_than(first));
         self.grant_free();
-        self.ticks == 0
     }
 
     /// Notes that another node serves another client or table, whose requests meet those of this node at the replicas.
@@ -210,14 +221,15 @@ impl<T> Queue<T> {
         self.shared_elsewhere_for = IDLE_TICKS_MAX;
     }
 
-    /// The counts of both windows.
-    pub fn loads(&self) -> Vec<FlowLoad> {
+    /// The counts of both windows, and the time that they cover.
+    pub fn loads(&self, now: Mono) -> (Vec<FlowLoad>, Duration) {
         let load = |(flow, class): (&Flow, &usize)| {
             let [mut counts, earlier] = self.classes[*class].counts;
             counts.add(earlier);
             FlowLoad { flow: flow.clone(), counts }
         };
-        self.flows.iter().map(load).collect()
+        let [current, earlier] = self.windows;
+        (self.flows.iter().map(load).collect(), now.since(earlier.or(current).unwrap_or(now)))
     }
 
     fn is_alone(&self) -> bool {
@@ -321,8 +333,19 @@ impl<T> Queue<T> {
         self.classes[role].weight = weight;
     }
 
+    #[inline]
     fn class_of(&mut self, flow: Flow) -> usize {
-        self.flows.get(&flow).copied().unwrap_or_else(|| self.add_flow(flow))
+        match &self.last {
+            Some((last, class)) if *last == flow => *class,
+            _ => self.look_up(flow),
+        }
+    }
+
+    #[inline(never)]
+    fn look_up(&mut self, flow: Flow) -> usize {
+        let class = self.flows.get(&flow).copied().unwrap_or_else(|| self.add_flow(flow.clone()));
+        self.last = Some((flow, class));
+        class
     }
 
     #[cold]

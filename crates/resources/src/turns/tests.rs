@@ -1,7 +1,7 @@
 //! Clients against the queue and a node that serves its requests in the order of their turns.
 
 use super::*;
-use crate::limits::{IDLE_TICKS_MAX, TURNS_DEFAULT};
+use crate::limits::{IDLE_TICKS_MAX, TURNS_DEFAULT, WINDOW_TICKS};
 use std::collections::VecDeque;
 
 const BUDGET: usize = 64;
@@ -47,7 +47,7 @@ fn shares(clients: &[(Sender, Demand, usize)]) -> Vec<f64> {
             }
         }
         let (at, turn) = node.pop_front().unwrap();
-        served[at] += turn.counts.cost as f64;
+        served[at] += turn.cost as f64;
         drop(turn);
         open[at].push_back(turns.join(clients[at].0.clone(), clients[at].1));
     }
@@ -115,10 +115,10 @@ fn a_client_that_is_alone_runs_many_more_requests_by_key() {
     drop(turns.join(sender("app", 1, 2), demand(1, Kind::Read, 1)));
     let mut open = flood(&turns, &heavy, demand(1, Kind::Write, 1), 1_000);
     for _ in 0..IDLE_TICKS_MAX {
-        turns.tick(false);
+        turns.tick(Mono::default(), false);
         assert_eq!(running(&mut open), BUDGET);
     }
-    turns.tick(false);
+    turns.tick(Mono::default(), false);
     assert_eq!(running(&mut open), BUDGET + 512);
 }
 
@@ -130,7 +130,7 @@ fn reads_are_estimated_by_their_last_answers_and_far_ones_hold_less() {
     turns.join(client.clone(), read).note_cost(16);
     assert_eq!(at_once(read), BUDGET / 16);
     (0..5).for_each(|_| turns.join(client.clone(), read).note_cost(1));
-    turns.tick(true);
+    turns.tick(Mono::default(), true);
     assert_eq!([read, Demand { level: Consistency::LocalQuorum, ..read }].map(at_once), [8 * BUDGET, BUDGET]);
 }
 
@@ -144,7 +144,7 @@ fn requests_that_end_in_any_order_leave_nothing_behind_and_none_waits_beside_an_
         };
         for step in 0..1_000 {
             match draw(20) {
-                0 => _ = turns.tick(draw(2) == 0),
+                0 => turns.tick(Mono::default(), draw(2) == 0),
                 1 => turns.set_budget([0, 5, 64, u64::MAX][draw(4)]),
                 2 => turns.count_refusal(sender("refused", 1, 1), None),
                 3..12 if step < 700 => {
@@ -160,7 +160,7 @@ fn requests_that_end_in_any_order_leave_nothing_behind_and_none_waits_beside_an_
             }
         }
         drop(open);
-        (0..=IDLE_TICKS_MAX).for_each(|_| _ = turns.tick(false));
+        (0..=IDLE_TICKS_MAX).for_each(|_| turns.tick(Mono::default(), false));
         assert!(turns.queue().is_empty(), "seed {seed}");
     }
 }
@@ -172,5 +172,18 @@ async fn a_wait_that_runs_out_is_a_refusal_in_the_clients_counts() {
     assert_eq!(open[2].wait(second).await.unwrap_err().load, Load::Late);
     drop(open);
     let counts = Counts { requests: 3, cost: 64, waited: second, refused: 1, overloaded: 1 };
-    assert_eq!(turns.loads()[0].counts, counts);
+    assert_eq!(turns.loads(Mono::default()).0[0].counts, counts);
+}
+
+#[test]
+fn the_counts_cover_between_one_and_two_windows() {
+    let (turns, window) = (Turns::default(), u64::from(WINDOW_TICKS));
+    for second in 1..5 * window {
+        let now = Mono::from_millis(second * 1_000);
+        turns.tick(now, false);
+        drop(turns.join(sender("app", 1, 1), demand(1, Kind::Read, 1)));
+        let (loads, span) = turns.loads(now.after(Duration::from_secs(1)));
+        assert_eq!(loads[0].counts.requests, span.as_secs());
+        assert!((second.min(window)..=2 * window).contains(&span.as_secs()), "{span:?} at {second}");
+    }
 }

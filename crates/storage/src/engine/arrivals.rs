@@ -81,9 +81,13 @@ impl Arrivals {
     /// Merges the two steps that are closest together relative to their age. The later timestamp then counts from the
     /// earlier arrival.
     fn merge_two(earlier: &mut Vec<Step>, now: Mono) {
+        // A hot partition comes here with most writes, and `as_micros` would divide numbers of 128 bits.
+        let micros = |span: Duration| span.as_secs() * 1_000_000 + u64::from(span.subsec_micros());
+        let [now, age_max, shortest] = [now.0, STEP_AGE_MAX, SHORTEST_WRITE].map(micros);
         let closeness = |pair: &[Step]| {
-            let (gap, age) = (pair[1].at.since(pair[0].at), now.since(pair[1].at));
-            if age > STEP_AGE_MAX { 0 } else { (gap.as_micros() << 20) / (age + SHORTEST_WRITE).as_micros() }
+            let (from, to) = (micros(pair[0].at.0), micros(pair[1].at.0));
+            let age = now.saturating_sub(to);
+            if age > age_max { 0 } else { (to - from).saturating_mul(1 << 20) / (age + shortest) }
         };
         let closest = (0..earlier.len() - 1).min_by_key(|first| closeness(&earlier[*first..]));
         if let Some(first) = closest {

@@ -533,6 +533,20 @@ mod tests {
     }
 
     #[test]
+    fn the_last_sixteenth_of_a_log_is_kept_for_light_tables_if_it_holds_a_segment() {
+        for (segments, kept) in [(32, 2), (16, 1), (15, 0)] {
+            let (mut log, _) = open(&SimDisk::new(1), segments * (12 << 10), &[Position::START]);
+            let mut since = None;
+            while !log.is_full() {
+                since = since.or(log.nearly_full().map(|_| log.log.bytes()));
+                assert_eq!(since.is_some(), log.nearly_full().is_some());
+                append(&mut log, 0, 1);
+            }
+            assert_eq!(since.map_or(0, |bytes| (log.total - bytes).div_ceil(log.segment)), kept);
+        }
+    }
+
+    #[test]
     fn a_small_disk_has_small_segments_that_take_the_largest_mutation() {
         let disk = SimDisk::new(1);
         let segment = |disk_mebibytes: u64| {

@@ -388,6 +388,28 @@ fn a_hint_that_newer_data_hides_leaves_no_record_of_its_operation() {
     }
 }
 
+#[test]
+fn a_commit_log_that_is_nearly_full_refuses_only_the_table_that_writes_much() {
+    let mut machine = Script::on(SimDisk::new(1)).machine;
+    let (key, much) = (key("1"), machine.shard().flush_bytes() / crate::limits::LIGHT_TABLE_SHARE);
+    let mut sequence = 0;
+    let mut refusals = |machine: &mut ShardMachine| {
+        [(TABLE, much), (TableId([9; 16]), 1)].map(|(table, bytes)| {
+            sequence += 1;
+            let mid = Dot::new(Actor(9), 0, sequence).unwrap();
+            let cell = Cell::put(Key::of(Timestamp::from_micros(1).unwrap(), mid), None, vec![0; bytes].into());
+            let delta = Partition::of_cell(ClusteringKey::default(), CellId::simple(ColumnId(1)), cell);
+            let write = Mutation { table, token: key.token, key: key.key.clone(), mid, previous: 0, delta };
+            let encoded = write.encode();
+            machine.apply(vec![ShardWrite::new(write, encoded, Reply::ignored())], Mono::default(), &mut Vec::new())
+        })
+    };
+    machine.log_is(Some(kula_types::Overload::bytes(&"storage/commitlog".into(), 15, 15)));
+    assert_eq!(refusals(&mut machine), [1, 0]);
+    machine.log_is(None);
+    assert_eq!(refusals(&mut machine), [0, 0]);
+}
+
 /// A node that stood still sends it after a retry through another node was acknowledged, and perhaps replaced.
 #[test]
 fn a_second_try_of_a_request_makes_no_second_sibling() {
