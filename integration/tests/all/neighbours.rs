@@ -122,10 +122,13 @@ fn a_blocked_partition_refuses_every_request_by_key_and_no_other() {
         assert!(error.to_string().contains("partition_denylist") && error.to_string().contains("K0353"), "{error}");
         send(&text.replace('7', "8").replace("(0)", "(7)"), consistency).unwrap();
     }
-    wait_for("a late answer to a retry without a pause", HANG, || {
-        let began = std::time::Instant::now();
-        (0..2).all(|_| session.query("DELETE FROM shop.t WHERE k = 7").is_err()) && began.elapsed().as_millis() >= 200
-    });
+    succeeds(&mut kula(&node, "config set guardrails.allow_filtering_enabled=false"));
+    for text in ["DELETE FROM shop.t WHERE k = 7", "SELECT * FROM shop.t WHERE v = 0 ALLOW FILTERING"] {
+        wait_for("a late answer to a retry without a pause", HANG, || {
+            let began = std::time::Instant::now();
+            (0..2).all(|_| session.query(text).is_err()) && began.elapsed().as_millis() >= 200
+        });
+    }
     assert_eq!(session.rows("SELECT k FROM shop.small").unwrap(), [["7"]]);
     assert_eq!(session.rows("SELECT k, v FROM shop.t").unwrap(), [["7", "0"]]);
     for answer in [node.get("/kv/web/carts/ann"), node.put("/kv/web/carts/ann", "empty")] {

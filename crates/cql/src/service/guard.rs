@@ -36,6 +36,7 @@ impl Request {
         let text = breach.to_string();
         self.note_breach(breach.setting, &text);
         if breach.is_refusal {
+            self.is_held_back.set(true);
             self.count_refusal();
             return Err(failure::error(ErrorKind::Invalid, text, &codes::GUARDRAIL));
         }

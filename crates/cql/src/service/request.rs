@@ -68,7 +68,7 @@ pub struct Request {
     table: Cell<Option<TableId>>,
     /// The token for which the request has last been counted, so that the pages of one partition count once.
     pub(super) counted_token: Cell<Option<(TableId, Token)>>,
-    /// Whether a partition's rate or the wait for a turn has refused a part, which smaller reads would not help.
+    /// Whether a guardrail or the wait for a turn has refused a part, which smaller reads would not help.
     pub(super) is_held_back: Cell<bool>,
     trace: Option<Box<Trace>>,
     warnings: RefCell<Vec<String>>,

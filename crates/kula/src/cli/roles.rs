@@ -53,7 +53,7 @@ pub struct RoleSettings {
     /// Most requests without an answer at each node; 0 sets no limit
     #[arg(long, value_name = "N")]
     pub in_flight: Option<u64>,
-    /// The role's share of a node's CQL scans and index searches while several roles wait for them; 1 by default
+    /// The role's share of a node's work while several roles wait for their turns; 0 returns to the default of 1
     #[arg(long, value_name = "N")]
     pub weight: Option<u64>,
     /// Longest time of a CQL read or write, in place of cql.statement_timeout; 0 returns to that setting

@@ -59,6 +59,10 @@ impl Operator {
         for (by, load) in &nodes {
             load.avoided.iter().for_each(|node| avoiding.entry(*node).or_default().push(self.name_of(*by)));
         }
+        // Under overload each node avoids whichever replica was last late, and no member is the cause.
+        if 2 * avoiding.len() > self.parts().ring.load().nodes.len() {
+            avoiding.clear();
+        }
         let avoided = avoiding.into_iter().map(|(node, by)| {
             let (name, code) = (self.name_of(node), codes::MEMBER_AVOIDED.code);
             format!("{name} answers late, so the reads of {} avoid it ({code})", listed(&by))

@@ -394,7 +394,7 @@ fn a_commit_log_that_is_nearly_full_refuses_only_the_table_that_writes_much() {
     let (key, much) = (key("1"), machine.shard().flush_bytes() / crate::limits::LIGHT_TABLE_SHARE);
     let mut sequence = 0;
     let mut refusals = |machine: &mut ShardMachine| {
-        [(TABLE, much), (TableId([9; 16]), 1)].map(|(table, bytes)| {
+        let mut send = |table, bytes| {
             sequence += 1;
             let mid = Dot::new(Actor(9), 0, sequence).unwrap();
             let cell = Cell::put(Key::of(Timestamp::from_micros(1).unwrap(), mid), None, vec![0; bytes].into());
@@ -402,10 +402,11 @@ fn a_commit_log_that_is_nearly_full_refuses_only_the_table_that_writes_much() {
             let write = Mutation { table, token: key.token, key: key.key.clone(), mid, previous: 0, delta };
             let encoded = write.encode();
             machine.apply(vec![ShardWrite::new(write, encoded, Reply::ignored())], Mono::default(), &mut Vec::new())
-        })
+        };
+        [(0..8).map(|_| send(TABLE, much / 8)).sum(), send(TableId([9; 16]), 1)]
     };
     machine.log_is(Some(kula_types::Overload::bytes(&"storage/commitlog".into(), 15, 15)));
-    assert_eq!(refusals(&mut machine), [1, 0]);
+    assert_eq!(refusals(&mut machine), [8, 0]);
     machine.log_is(None);
     assert_eq!(refusals(&mut machine), [0, 0]);
 }
