@@ -81,7 +81,7 @@ impl Azure {
             AzureLogin::Signature(text) => Arc::new(StaticCredentialProvider::new(signature(text)?)),
             AzureLogin::Identity => identity(builder.clone())?,
         };
-        let keys = Arc::new(Keys::new(source, has_identity.then_some("the Azure identity")));
+        let keys = Arc::new(Keys::new(source, has_identity.then_some("the Azure identity")).not_found_in_updates());
         let store = built(builder.with_credentials(keys.clone()))?;
         Ok(Azure { store, keys, http, account, container_url: format!("{account_url}/{container}") })
     }

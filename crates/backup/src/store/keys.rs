@@ -24,11 +24,24 @@ pub(super) struct Keys<C> {
     last: Mutex<Option<(Arc<C>, Instant)>>,
     /// Whether the bucket has served a request with keys of this source.
     were_accepted: AtomicBool,
+    /// Whether status 404 of the source means that it is being updated. Elsewhere it means that there is no role.
+    is_not_found_in_updates: bool,
 }
 
 impl<C: Send + Sync + 'static> Keys<C> {
     pub fn new(source: Arc<dyn CredentialProvider<Credential = C>>, issuer: Option<&'static str>) -> Self {
-        Keys { source, issuer, last: Mutex::new(None), were_accepted: AtomicBool::new(false) }
+        Keys {
+            source,
+            issuer,
+            last: Mutex::new(None),
+            were_accepted: AtomicBool::new(false),
+            is_not_found_in_updates: false,
+        }
+    }
+
+    /// For Azure's metadata service, whose manual asks to repeat a request after status 404.
+    pub fn not_found_in_updates(self) -> Self {
+        Keys { is_not_found_in_updates: true, ..self }
     }
 
     /// Carries out a request that these keys sign, on this thread.
@@ -61,6 +74,8 @@ impl<C: Send + Sync + 'static> Keys<C> {
         }
         // A service that has given keys before is set up correctly. Status 401 is the end of a session with EC2's metadata.
         let may_pass = last.is_some() || status == Some(401) || matches!(error, BackupError::Silent { .. });
+        let is_not_found = status == Some(404) || matches!(error, BackupError::NotFound { .. });
+        let may_pass = may_pass || (is_not_found && self.is_not_found_in_updates);
         let cause = match error {
             BackupError::Silent { why } | BackupError::Denied { why } => why,
             BackupError::NotFound { .. } => "status 404".into(),
@@ -127,6 +142,17 @@ mod tests {
             }
             let error = keys.run(Service(401, "").get_credential()).unwrap_err().error;
             assert_eq!(matches!(error, BackupError::Silent { .. }), may_pass, "{error}");
+        }
+    }
+
+    #[test]
+    fn a_first_404_of_azures_metadata_service_may_pass_and_its_refusals_stay_final() {
+        for (status, may_pass) in [(404, true), (429, true), (400, false), (403, false)] {
+            let mut keys = Keys::new(Arc::new(Service(status, "")), ROLE).not_found_in_updates();
+            let error = keys.run(async { Ok(()) }).unwrap_err().error;
+            assert_eq!(matches!(error, BackupError::Silent { .. }), may_pass, "{error}");
+            keys.source = Arc::new(Service(200, ""));
+            keys.run(async { Ok(()) }).unwrap();
         }
     }
 

@@ -47,15 +47,26 @@ fn confined(mut command: Command, host: &str, sandbox: &Sandbox) -> Command {
 
 /// The address of a server that refuses everything but a node's route for the time, and the first lines of its requests.
 fn refusing(sandbox: &Sandbox) -> (String, Arc<Mutex<Vec<String>>>) {
+    refusing_after(sandbox, 0)
+}
+
+/// As `refusing`, but this many first requests get status 404.
+fn refusing_after(sandbox: &Sandbox, not_found: usize) -> (String, Arc<Mutex<Vec<String>>>) {
     let (listener, asked) =
         (TcpListener::bind((sandbox.address.as_str(), 0)).unwrap(), Arc::new(Mutex::new(Vec::new())));
     let result = (listener.local_addr().unwrap().to_string(), asked.clone());
     thread::spawn(move || {
-        for mut client in listener.incoming().flatten() {
+        for (number, mut client) in listener.incoming().flatten().enumerate() {
             let head =
                 Vec::from_iter(BufReader::new(&client).lines().map_while(Result::ok).take_while(|it| !it.is_empty()));
             asked.lock().unwrap().push(head[0].clone());
-            let status = if head[0].contains("/v1/time") { 200 } else { 403 };
+            let status = if head[0].contains("/v1/time") {
+                200
+            } else if number < not_found {
+                404
+            } else {
+                403
+            };
             client.write_all(format!("HTTP/1.1 {status} No\r\nConnection: close\r\n\r\n{head:?}").as_bytes()).ok();
         }
     });
@@ -88,6 +99,20 @@ fn a_metadata_service_is_asked_only_under_its_flag_and_no_error_shows_a_secret()
         let asked = std::mem::take(&mut *asked.lock().unwrap());
         assert_eq!(asked.len(), usize::from(request.is_some()), "{line}: {asked:?}");
         assert!(request.is_none_or(|start| asked[0].starts_with(start)), "{line}: {asked:?}");
+    }
+}
+
+#[test]
+fn only_azures_metadata_service_is_asked_again_after_status_404() {
+    let sandbox = Sandbox::new("clouds_not_found");
+    for (line, requests, said) in
+        [("az://b --azure-identity", 3, "status 403"), ("gs://b --google-identity", 1, "status 404")]
+    {
+        let (host, asked) = refusing_after(&sandbox, 2);
+        let mut command = confined(program(), &host, &sandbox);
+        command.args(["backup", "list", "--from"]).args(line.split(' ')).env("KULA_BACKUP_PASSPHRASE", MARK);
+        fails_with(&mut command, &[said]);
+        assert_eq!(asked.lock().unwrap().len(), requests, "{line}");
     }
 }
 
