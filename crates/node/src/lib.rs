@@ -73,7 +73,11 @@ pub fn run(layers: &ConfigLayers, options: &StartOptions) -> Result<(), StartErr
         descriptors::raise(&loaded.config, loaded.http_connections_max(), &actor_log(&logging.log, "node"))?;
     let system = actix_rt::System::new();
     let stop = signals::watch(actor_log(&logging.log, "node"), logging.last_words()).map_err(StartError::Signals)?;
-    while system.block_on(until_stopped(&loaded, options, connections, &stop, &logging))? == Ended::StartsAgain {}
+    // A second start must not wait for a key service, because a signal no longer ends it at once.
+    let mut keys = None;
+    while system.block_on(until_stopped(&loaded, options, connections, &stop, &logging, &mut keys))?
+        == Ended::StartsAgain
+    {}
     Ok(())
 }
 
@@ -106,6 +110,7 @@ async fn until_stopped(
     connections: Connections,
     asked_to_stop: &Stop,
     logging: &logging::Logging,
+    keys: &mut Option<encryption::MasterKeys>,
 ) -> Result<Ended, StartError> {
     let (config, log) = (&loaded.config, &logging.log);
     writable::check(&config.node.data)?;
@@ -129,10 +134,11 @@ async fn until_stopped(
     let memory = loaded.memory();
     let server = kula_http::open_within(&http, &memory, world.clock.clone(), actor_log(log, "http"))?;
     Port::Cql.check(config, &*world.net).await?;
-    if let Some(source @ encryption::KeySource::Command(_)) = encryption::KeySource::parse(&config.encryption.key) {
-        slog::info!(actor_log(log, "node"), "waits for the master key of {source}"; "event" => "key_awaited");
-    }
-    let world = world.with_keys(config)?;
+    let keys = match keys {
+        Some(keys) => keys,
+        None => keys.insert(wait_for_keys(&config.encryption, &actor_log(log, "node"))?),
+    };
+    let world = world.with_keys(config, keys)?;
     let disk = world.disk.clone();
     if !config.encryption.key.is_empty() && disk.master_key_id().is_none() {
         slog::warn!(actor_log(log, "node"), "the data directory is not encrypted, which encryption.allow_plain permits"; "event" => "not_encrypted");
@@ -229,6 +235,28 @@ async fn until_stopped(
         }
     }
     ended.map(|()| how.get())
+}
+
+/// The master keys. The log and `systemctl status` say for which command the node waits.
+fn wait_for_keys(
+    section: &config::EncryptionSection,
+    log: &slog::Logger,
+) -> Result<encryption::MasterKeys, StartError> {
+    let manager = ServiceManager::of_environment();
+    let keys = encryption::MasterKeys::wait_for(section, |source, failure| {
+        let waits = format!("waits for the master key of {source}");
+        manager.notify(&format!("STATUS={waits}"));
+        match failure {
+            None => slog::info!(log, "{waits}"; "event" => "key_awaited"),
+            Some((why, pause)) => {
+                slog::warn!(log, "{waits}: {why}, and runs again in {} s", pause.as_secs(); "event" => "key_awaited");
+            }
+        }
+    });
+    if [&section.key, &section.previous_key].iter().any(|setting| setting.starts_with("command:")) {
+        manager.notify("STATUS=");
+    }
+    Ok(keys?)
 }
 
 /// The reason why a node's directory does not fit the cluster that it finds.

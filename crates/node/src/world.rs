@@ -25,12 +25,12 @@ pub struct World {
 impl World {
     /// The real machine. Creates the data directory if it is missing.
     pub fn system(config: &Config) -> Result<World, StartError> {
-        World::without_keys(config)?.with_keys(config)
+        World::without_keys(config)?.with_keys(config, &MasterKeys::load(&config.encryption)?)
     }
 
     /// As `system`, for a new directory that nobody can read once this process has ended: its master key is never stored.
     pub fn scratch(config: &Config) -> Result<World, StartError> {
-        let (world, keys) = (World::without_keys(config)?, MasterKeys::draw().map_err(StartError::Directory)?);
+        let (world, keys) = (World::without_keys(config)?, MasterKeys::draw(&config.encryption)?);
         Ok(World { disk: encryption::open(world.disk, &keys, false)?, ..world })
     }
 
@@ -43,9 +43,10 @@ impl World {
     }
 
     /// The second half, which wraps the disk of an encrypted directory.
-    pub(crate) fn with_keys(self, config: &Config) -> Result<World, StartError> {
-        let keys = MasterKeys::load(&config.encryption)?;
-        Ok(World { disk: encryption::open(self.disk, &keys, config.encryption.allow_plain)?, ..self })
+    pub(crate) fn with_keys(self, config: &Config, keys: &MasterKeys) -> Result<World, StartError> {
+        let disk = encryption::open(self.disk, keys, config.encryption.allow_plain)?;
+        encryption::convert::forget_unfinished_copy(&config.node.data);
+        Ok(World { disk, ..self })
     }
 }
 

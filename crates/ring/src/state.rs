@@ -146,7 +146,7 @@ fn file_format(cluster_format: u8) -> Format {
     Format { magic: *b"KULARING", version: u32::from(cluster_format - 1) }
 }
 
-fn load(disk: &dyn Disk) -> Result<Option<Ring>, RingError> {
+pub fn load(disk: &dyn Disk) -> Result<Option<Ring>, RingError> {
     let stored = atomic::read_since(disk, FILE, file_format(FORMAT_NEWEST), file_format(FORMAT_IMPLIED).version)?;
     stored.map(|stored| from_bytes(&stored.payload)).transpose()
 }

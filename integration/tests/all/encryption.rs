@@ -18,6 +18,10 @@ use serde_json::json;
 use std::{
     collections::BTreeMap,
     fs,
+    os::unix::{
+        fs::{MetadataExt, PermissionsExt},
+        process::ExitStatusExt,
+    },
     path::{Path, PathBuf},
     process::{Command, Stdio},
     time::Duration,
@@ -210,6 +214,193 @@ fn a_node_that_stops_while_it_waits_for_a_key_ends_the_command() {
         let command_line = format!("/proc/{}/cmdline", pid().trim());
         wait_for("the command to end", HANG, || fs::read(&command_line).unwrap_or_default().is_empty());
     }
+}
+
+#[test]
+fn a_node_waits_for_a_key_service_that_is_away_and_logs_nothing_of_its_command() {
+    let sandbox = Sandbox::new("encryption_service_away");
+    let [service, key] = ["service.sh", "late.key"].map(|name| sandbox.directory.join(name));
+    fs::write(&service, format!("cat {} || {{ echo $1; echo $1 >&2; exit 3; }}", key.display())).unwrap();
+    let setting = format!("encryption.key=command:sh {} {MARK}", service.display());
+    let spawn = || Node::spawn(&sandbox, sandbox.command(&["--set", &setting]));
+    let mut node = spawn();
+    wait_for("the second pause", HANG, || sandbox.log().contains("exit status: 3, and runs again in 2 s"));
+    assert_eq!(node.get("/healthz/live").status, 200);
+    node.signal(Signal::TERM);
+    assert!(node.wait().success(), "{}", sandbox.log());
+
+    let mut node = spawn();
+    wait_for("the first pause", HANG, || sandbox.log().matches("runs again in 1 s").count() == 2);
+    fs::write(&key, "ab".repeat(32)).unwrap();
+    node.wait_ready();
+    assert!(!sandbox.log().contains(MARK) && !sandbox.log().contains("abab"), "{}", sandbox.log());
+}
+
+#[test]
+fn an_encrypted_node_dumps_no_core_unless_it_may() {
+    let sandbox = Sandbox::new("encryption_core");
+    let setting = format!("encryption.key={}", master_key(&sandbox, 1));
+    let pid_file = sandbox.directory.join("pid");
+    let script = format!("ulimit -c $(ulimit -H -c); echo $$ >{}; exec \"$@\"", pid_file.display());
+    let start = |further: &str| {
+        let mut command = sandbox.command_under(&["sh", "-c", &script, "sh"], &["--set", &setting, "--set", further]);
+        command.current_dir(&sandbox.directory);
+        let node = Node::from_command(&sandbox, command);
+        let limits =
+            fs::read_to_string(format!("/proc/{}/limits", fs::read_to_string(&pid_file).unwrap().trim())).unwrap();
+        let line = limits.lines().find_map(|line| line.strip_prefix("Max core file size")).unwrap();
+        (node, Vec::from_iter(line.split_whitespace().take(2).map(str::to_owned)))
+    };
+    let (node, limits) = start("encryption.allow_core_dumps=true");
+    assert_eq!(limits[0], limits[1]);
+    node.kill();
+    let (mut node, limits) = start("encryption.allow_core_dumps=false");
+    assert_eq!(limits[0], "0");
+    node.signal(Signal::ABORT);
+    let ended = node.wait();
+    assert_eq!((ended.signal(), ended.core_dumped()), (Some(Signal::ABORT.as_raw()), false));
+}
+
+fn encrypt(data: &Path, key: &str) -> Command {
+    let mut command = program();
+    command.args(["encrypt", "--encryption-key", key, "--data"]).arg(data);
+    command
+}
+
+#[test]
+fn three_plain_nodes_are_encrypted_one_by_one_under_load_and_nothing_planted_is_left() {
+    let sandboxes = Sandboxes::new("encryption_in_place", 3);
+    let (key, scratch) = (master_key(&sandboxes.home, 0xab), sandboxes.home.directory.join("scratch"));
+    let setting = format!("encryption.key={key}");
+    fs::create_dir(&scratch).unwrap();
+    let mut cluster = Cluster::start_with(&sandboxes, &["--set", "storage.compression=none"]);
+    cluster.node(1).make_table("t", "lww", "lww");
+    script(
+        &sandboxes.cql(1, Config::default()),
+        "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3};
+        CREATE TABLE shop.t (k text PRIMARY KEY, v text) WITH cdc = true AND compression = {'enabled': false};
+        CREATE TABLE shop.dropped (k text PRIMARY KEY) WITH compression = {'enabled': false};
+        CREATE INDEX ON shop.t (v) USING 'sai';
+        INSERT INTO shop.dropped (k) VALUES ('canary-dropped');
+        INSERT INTO shop.t (k, v) VALUES ('canary-flushed', 'canary-1');
+        INSERT INTO shop.t (k, v) VALUES ('canary-voted', 'canary-2') IF NOT EXISTS;
+        DROP TABLE shop.dropped",
+    );
+    run_task(cluster.node(1), "snapshot");
+    let mut acknowledged = BTreeMap::new();
+    for number in 1..=3 {
+        let (data, live) = (sandboxes.of(number).data(), [number % 3 + 1, (number + 1) % 3 + 1]);
+        let (coordinators, tag) = (live.map(|other| (**cluster.node(other)).clone()), format!("{MARK}{number}"));
+        let load =
+            Load { coordinators: &coordinators, tables: &["kv/default", "t/lww"], tag: &tag, deadline: DEADLINE };
+        let mut outcome = Outcome::default();
+        fails_with(&mut encrypt(&data, &key), &["K0604"]);
+        load.step(&mut outcome, 24, || {
+            // A node that was killed has its last writes in the commit log only.
+            if number == 2 { cluster.kill(number) } else { assert!(cluster.stop(number).success()) }
+        });
+        assert!(contents(&data).values().any(|bytes| bytes.windows(MARK.len()).any(|it| it == MARK.as_bytes())));
+        load.step(&mut outcome, 24, || {
+            let ended = encrypt(&data, &key).env("TMPDIR", &scratch).output().unwrap();
+            let said = String::from_utf8_lossy(&ended.stderr);
+            assert!(ended.status.success() && said.contains("stay readable") && !said.contains("left as"), "{said}");
+        });
+        load.step(&mut outcome, 24, || {
+            cluster.spawn_with(number, &["--set", &setting]);
+            cluster.wait_ready(number);
+            cluster.wait_linked();
+        });
+        load.assert_good(&outcome);
+        acknowledged.extend(outcome.acknowledged);
+    }
+    cluster.wait_drained(HANG);
+    assert_eq!(cluster.node(1).get("/v1/status").json()["master_keys"].as_object().unwrap().len(), 3);
+    assert_all_there(cluster.node(1), "/kv", "all", &acknowledged);
+    succeeds(&mut kula(cluster.node(1), "table restore shop.dropped"));
+    let session = sandboxes.cql(2, Config::default());
+    assert_eq!(session.rows("SELECT k FROM shop.t WHERE v = 'canary-2'").unwrap(), [["canary-voted"]]);
+    assert_eq!(session.rows("SELECT k FROM shop.dropped").unwrap(), [["canary-dropped"]]);
+    cluster.kill_all();
+    for sandbox in (1..=3).map(|number| sandboxes.of(number)) {
+        [MARK, "abababab"].into_iter().for_each(|planted| {
+            assert_nowhere(&sandbox.data(), planted);
+            assert!(!sandbox.log().contains(planted), "{}", sandbox.log());
+        });
+        assert!(!sandbox.log().contains("state_mended"));
+        succeeds(&mut sstable_tool("verify", &sandbox.data(), Some(&key)));
+    }
+    assert_eq!(files(&scratch), [] as [PathBuf; 0]);
+}
+
+#[test]
+fn a_conversion_keeps_links_owners_and_plain_files_and_a_moved_node_starts_only_in_its_new_place() {
+    let sandbox = Sandbox::new("encryption_moves");
+    let ([first, second], data) = ([1, 2].map(|byte| master_key(&sandbox, byte)), sandbox.data());
+    fails_with(&mut encrypt(&data, &first), &["no node has run"]);
+    assert!(succeeds(encrypt(&data, &first).arg("--allow-new")).contains("nothing to encrypt") && !data.exists());
+    let node = Node::start(&sandbox, &[]);
+    script(
+        &cql(&node),
+        "CREATE TABLE kv.t (k text PRIMARY KEY) WITH audit = 'all'; INSERT INTO kv.t (k) VALUES ('canary')",
+    );
+    run_task(&node, "snapshot");
+    assert!(node.stop().success());
+    fs::create_dir(data.join("certs")).unwrap();
+    ["certs/ca.crt", "my notes", "n1.env"].iter().for_each(|name| fs::write(data.join(name), "KULA_A=1").unwrap());
+    let audit = contents(&data.join("audit"));
+    assert!(!audit.is_empty());
+    for file in files(&data) {
+        fs::set_permissions(&file, fs::Permissions::from_mode(0o640)).unwrap();
+        // Only root can give a file away.
+        std::os::unix::fs::chown(&file, Some(1234), Some(4321)).ok();
+    }
+    let tables = |data: &Path| {
+        let tables = files(data).into_iter().filter(|file| file.to_string_lossy().ends_with("-Data.db"));
+        BTreeMap::from_iter(tables.map(|file| {
+            let found = file.metadata().unwrap();
+            (file.strip_prefix(data).unwrap().to_owned(), (found.nlink(), found.uid(), found.gid(), found.mode()))
+        }))
+    };
+    let before = tables(&data);
+    assert!(before.values().any(|(links, ..)| *links > 1));
+
+    std::os::unix::fs::symlink(&sandbox.directory, data.join("linked")).unwrap();
+    fails_with(&mut encrypt(&data, &first), &["K0632", "linked"]);
+    fs::remove_file(data.join("linked")).unwrap();
+    fails_with(encrypt(&data, &first).arg("--to").arg(data.join("inner")), &["lies in the other"]);
+    let done = json_of(&mut encrypt(&data, &first));
+    assert_eq!((&done["state"], &done["left"]), (&json!("encrypted"), &json!(["certs", "my notes", "n1.env"])));
+    assert_eq!((tables(&data), &contents(&data.join("audit"))), (before.clone(), &audit));
+    assert_nowhere(&data, MARK);
+    let encrypted = contents(&data);
+    assert_eq!(json_of(&mut encrypt(&data, &first))["state"], "unchanged");
+    fails_with(&mut encrypt(&data, &second), &["K0630"]);
+    assert!(contents(&data) == encrypted);
+    succeeds(encrypt(&data, &first).arg("--new-key"));
+    assert!(fs::read(data.join("identity")).unwrap() != encrypted[&data.join("identity")]);
+
+    let moved = sandbox.directory.join("volume/data");
+    for _ in 0..2 {
+        succeeds(encrypt(&data, &second).args(["--previous-key", &first, "--to"]).arg(&moved));
+    }
+    assert_eq!(tables(&moved), before);
+    assert!(contents(&moved.join("audit")).values().eq(audit.values()));
+    assert_eq!(fs::read(data.join("certs/ca.crt")).unwrap(), b"KULA_A=1");
+    assert!(tables(&data).is_empty());
+    let setting = format!("encryption.key={second}");
+    for arguments in [&[][..], &["--set", &setting, "--accept-loss"]] {
+        let (_, said) = refused(sandbox.command(arguments));
+        assert!(said.contains("has moved") && said.contains("volume/data"), "{said}");
+    }
+    let snapshot = fs::read_dir(moved.join("snapshots")).unwrap().next().unwrap().unwrap().path();
+    succeeds(&mut sstable_tool("verify", &snapshot, Some(&second)));
+    fs::remove_dir_all(&data).unwrap();
+    fs::rename(&moved, &data).unwrap();
+    // A start frees the room of a copy that a kill has left.
+    fs::create_dir_all(data.join("encrypting/shard-000")).unwrap();
+    let node = Node::start(&sandbox, &["--set", &setting]);
+    assert_eq!(cql(&node).rows("SELECT k FROM kv.t").unwrap(), [[MARK]]);
+    assert!(!data.join("encrypting").exists());
 }
 
 #[test]

@@ -7,7 +7,10 @@ use kula_disk::{
 use kula_node::{
     StartError,
     config::EncryptionSection,
-    encryption::{self, EncryptionError, MasterKeys},
+    encryption::{
+        self, EncryptionError, MasterKeys,
+        convert::{STAGING, check_finished},
+    },
 };
 use std::{path::Path, sync::Arc};
 
@@ -21,7 +24,14 @@ impl Opener {
     /// `key` is in the form of the setting `encryption.key`, and is read only if the files need it.
     pub fn of(folder: &Path, key: Option<&str>) -> Result<Opener, StartError> {
         let plain = OsDisk::open(folder).map_err(StartError::Directory)?;
-        let names = plain.list("").map_err(StartError::Directory)?;
+        let above = || std::iter::successors(Some(folder.to_path_buf()), |folder| Some(folder.join(".."))).take(LEVELS);
+        // The files of a directory that is being converted have two keys.
+        above().filter_map(|folder| OsDisk::open(&folder).ok()).try_for_each(|disk| match check_finished(&disk) {
+            Err(EncryptionError::Mark(_)) => Ok(()),
+            checked => checked,
+        })?;
+        let mut names = plain.list("").map_err(StartError::Directory)?;
+        names.retain(|name| name != STAGING);
         // An unfinished snapshot has files only in its shards' folders.
         let inside = |name: &String| {
             Vec::from_iter(plain.list(name).unwrap_or_default().iter().map(|it| format!("{name}/{it}")))
@@ -31,8 +41,7 @@ impl Opener {
         if !has_encrypted_file {
             return Ok(Opener(None));
         }
-        let above = std::iter::successors(Some(folder.to_path_buf()), |folder| Some(folder.join(".."))).take(LEVELS);
-        let mut files = above.filter_map(|folder| KeyFile::read(&OsDisk::open(&folder).ok()?, "").transpose());
+        let mut files = above().filter_map(|folder| KeyFile::read(&OsDisk::open(&folder).ok()?, "").transpose());
         let file = files.next().ok_or(EncryptionError::NoKeyFile)?.map_err(EncryptionError::from)?;
         let section = EncryptionSection { key: key.unwrap_or_default().into(), ..EncryptionSection::default() };
         section.check()?;

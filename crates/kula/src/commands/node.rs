@@ -92,7 +92,7 @@ pub fn flags(node: &cli::Node, global: &Global) -> Result<Vec<(String, String)>,
 }
 
 /// A path as the value of a key. A path that is no UTF-8 cannot be written in the configuration without a change.
-fn text_of(option: &str, path: Option<&Path>) -> Result<Option<String>, Failure> {
+pub fn text_of(option: &str, path: Option<&Path>) -> Result<Option<String>, Failure> {
     let refused = |path: &Path| Failure::Usage(format!("{option} takes a path in UTF-8, not {path:?}"));
     path.map(|path| path.to_str().map(str::to_owned).ok_or_else(|| refused(path))).transpose()
 }

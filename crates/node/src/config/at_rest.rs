@@ -15,6 +15,8 @@ pub struct EncryptionSection {
     pub previous_key: String,
     /// Whether a directory with unencrypted data is served although `key` is set.
     pub allow_plain: bool,
+    /// Whether an encrypted node may make a core dump, which holds its keys and rows.
+    pub allow_core_dumps: bool,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -24,6 +26,8 @@ pub struct AuditSection {
     pub directory: PathBuf,
     #[serde(deserialize_with = "kula_types::size::deserialize")]
     pub total: u64,
+    /// Whether each line also goes to standard output.
+    pub stdout: bool,
 }
 
 impl EncryptionSection {
@@ -44,7 +48,7 @@ impl EncryptionSection {
 
 impl Default for AuditSection {
     fn default() -> Self {
-        AuditSection { directory: PathBuf::new(), total: TOTAL_BYTES_DEFAULT }
+        AuditSection { directory: PathBuf::new(), total: TOTAL_BYTES_DEFAULT, stdout: false }
     }
 }
 

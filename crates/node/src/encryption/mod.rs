@@ -3,6 +3,7 @@
 //! Nothing is written before a master key has opened the directory. A change of that key replaces the key files of the
 //! snapshots first and the directory's own last, so a start that needs no previous key has left no file with it.
 
+pub mod convert;
 mod source;
 #[cfg(test)]
 mod tests;
@@ -18,7 +19,8 @@ use kula_disk::{
 };
 use kula_operator::codes::{self, Code};
 use kula_placement::form::allows_encryption;
-use std::sync::Arc;
+use rustix::process::{DumpableBehavior, Resource, Rlimit, getrlimit, set_dumpable_behavior, setrlimit};
+use std::{sync::Arc, time::Duration};
 
 /// The reasons why a directory is not opened. No data has changed.
 #[derive(Debug, thiserror::Error)]
@@ -39,8 +41,14 @@ pub enum EncryptionError {
     KeyFile(#[from] StateError),
     #[error("encryption.key is set, and the data directory has unencrypted data")]
     HasPlainData,
-    #[error("this node is encrypted, and its cluster still has format {format}")]
+    #[error("an encrypted node needs a finalized upgrade, and this node's cluster still has format {format}")]
     NotFinalized { format: u8 },
+    #[error("core dumps, which would have the keys, cannot be turned off: {0}")]
+    CoreDumps(std::io::Error),
+    #[error(transparent)]
+    Convert(#[from] convert::ConvertError),
+    #[error("the state of kula encrypt in the data directory cannot be read: {0}")]
+    Mark(StateError),
 }
 
 impl EncryptionError {
@@ -48,14 +56,20 @@ impl EncryptionError {
         match self {
             EncryptionError::Unreadable { .. } => codes::MASTER_KEY_UNREADABLE,
             EncryptionError::KeyFile(StateError::Newer { .. }) => codes::DIRECTORY_TOO_NEW,
-            EncryptionError::KeyFile(StateError::Disk(_)) => codes::DIRECTORY_UNUSABLE,
+            EncryptionError::KeyFile(StateError::Disk(_)) | EncryptionError::Mark(StateError::Disk(_)) => {
+                codes::DIRECTORY_UNUSABLE
+            }
+            EncryptionError::Convert(error) => error.page(),
             EncryptionError::NoKey { .. }
             | EncryptionError::WrongKey { .. }
             | EncryptionError::NoKeyFile
             | EncryptionError::OtherKeyFile
             | EncryptionError::KeyFileBesidePlainData
             | EncryptionError::KeyFile(_) => codes::MASTER_KEY_WRONG,
-            EncryptionError::HasPlainData | EncryptionError::NotFinalized { .. } => codes::ENCRYPTION_REFUSED,
+            EncryptionError::HasPlainData
+            | EncryptionError::NotFinalized { .. }
+            | EncryptionError::CoreDumps(_)
+            | EncryptionError::Mark(_) => codes::ENCRYPTION_REFUSED,
         }
     }
 
@@ -71,7 +85,14 @@ impl EncryptionError {
                 "name the right key; a node that is to change its key needs the old one as encryption.previous_key"
             }
             EncryptionError::KeyFile(StateError::Newer { .. }) => "start the newer version again",
-            EncryptionError::KeyFile(StateError::Disk(_)) => {
+            EncryptionError::Convert(error) => error.next(),
+            EncryptionError::CoreDumps(_) => {
+                "allow the process prctl and setrlimit, or set encryption.allow_core_dumps"
+            }
+            EncryptionError::Mark(StateError::Damaged { .. } | StateError::Newer { .. } | StateError::Older { .. }) => {
+                "finish with the release that began; if the file is damaged, replace the node"
+            }
+            EncryptionError::KeyFile(StateError::Disk(_)) | EncryptionError::Mark(StateError::Disk(_)) => {
                 "check that the directory is readable and writable, and has room"
             }
             EncryptionError::NoKeyFile | EncryptionError::OtherKeyFile | EncryptionError::KeyFile(_) => {
@@ -81,10 +102,10 @@ impl EncryptionError {
                 "two directories are mixed; copy the unencrypted one into an empty directory, and start without a key"
             }
             EncryptionError::HasPlainData => {
-                "let the node leave and join again; until then it runs unencrypted with --set encryption.allow_plain=true"
+                "encrypt the stopped node's directory with kula encrypt; until then it runs unencrypted with --set encryption.allow_plain=true"
             }
             EncryptionError::NotFinalized { .. } => {
-                "upgrade all members and run kula upgrade finalize; then start this node with a new directory"
+                "upgrade all members and run kula upgrade finalize; then start a new node with a new directory, or encrypt a member"
             }
         }
     }
@@ -98,15 +119,44 @@ pub struct MasterKeys {
 }
 
 impl MasterKeys {
-    /// Reads the files and runs the commands.
+    /// Reads the files, and runs each command once.
     pub fn load(section: &EncryptionSection) -> Result<MasterKeys, EncryptionError> {
-        let load = |setting| KeySource::parse(setting).map(KeySource::load).transpose();
+        MasterKeys::load_by(section, |source| source.load())
+    }
+
+    /// As `load`, for a node: a command that fails is repeated for ever, since its key service may return later than the node.
+    /// `tell` hears of each command before it first runs, and then of each failure with the pause after it.
+    #[allow(clippy::disallowed_methods, reason = "the command runs before any actor does")]
+    pub(crate) fn wait_for(
+        section: &EncryptionSection,
+        tell: impl Fn(KeySource<'_>, Option<(&str, Duration)>),
+    ) -> Result<MasterKeys, EncryptionError> {
+        MasterKeys::load_by(section, |source| {
+            if matches!(source, KeySource::Command(_)) {
+                tell(source, None);
+            }
+            source.load_patiently(|why, pause| {
+                tell(source, Some((why, pause)));
+                std::thread::sleep(pause);
+            })
+        })
+    }
+
+    fn load_by(
+        section: &EncryptionSection,
+        load: impl Fn(KeySource<'_>) -> Result<MasterKey, EncryptionError>,
+    ) -> Result<MasterKeys, EncryptionError> {
+        if !section.key.is_empty() {
+            forbid_core_dumps(section)?;
+        }
+        let load = |setting| KeySource::parse(setting).map(&load).transpose();
         Ok(MasterKeys { current: load(&section.key)?, previous: load(&section.previous_key)? })
     }
 
     /// A random key that exists only in memory.
-    pub(crate) fn draw() -> Result<MasterKeys, kula_disk::DiskError> {
-        Ok(MasterKeys { current: Some(MasterKey::draw()?), previous: None })
+    pub(crate) fn draw(section: &EncryptionSection) -> Result<MasterKeys, StartError> {
+        forbid_core_dumps(section)?;
+        Ok(MasterKeys { current: Some(MasterKey::draw().map_err(StartError::Directory)?), previous: None })
     }
 
     fn unwrap(&self, file: &KeyFile) -> Result<DirectoryKey, EncryptionError> {
@@ -118,9 +168,24 @@ impl MasterKeys {
     }
 }
 
+/// Keeps the keys and rows in this process's memory from any core dump, unless the settings allow one. The kernel ignores the
+/// limit if it pipes dumps to a program, and a key's command inherits only the limit, so both are set.
+fn forbid_core_dumps(section: &EncryptionSection) -> Result<(), EncryptionError> {
+    if section.allow_core_dumps {
+        return Ok(());
+    }
+    let none = Rlimit { current: Some(0), ..getrlimit(Resource::Core) };
+    let set = setrlimit(Resource::Core, none).and_then(|()| set_dumpable_behavior(DumpableBehavior::NotDumpable));
+    set.map_err(|errno| EncryptionError::CoreDumps(errno.into()))
+}
+
+fn key_file_in(plain: &dyn Disk, folder: &str) -> Result<Option<KeyFile>, EncryptionError> {
+    Ok(KeyFile::read(plain, folder)?)
+}
+
 /// The key file of a data directory or a snapshot; None if that is new or not encrypted.
 fn key_file(plain: &dyn Disk) -> Result<Option<KeyFile>, EncryptionError> {
-    match KeyFile::read(plain, "")? {
+    match key_file_in(plain, "")? {
         // An identity that cannot be read is reported by the code that needs it.
         None if kula_storage::has_encrypted_identity(plain) == Ok(true) => Err(EncryptionError::NoKeyFile),
         found => Ok(found),
@@ -154,6 +219,16 @@ pub(crate) fn examine(
     keys: &MasterKeys,
     allows_plain: bool,
 ) -> Result<Arc<dyn Disk>, EncryptionError> {
+    convert::check_finished(&*plain)?;
+    examine_files(plain, keys, allows_plain)
+}
+
+/// As `examine`, without regard to `kula encrypt`.
+fn examine_files(
+    plain: Arc<dyn Disk>,
+    keys: &MasterKeys,
+    allows_plain: bool,
+) -> Result<Arc<dyn Disk>, EncryptionError> {
     match key_file(&*plain)? {
         Some(file) => decrypted(plain, &file, keys),
         None if keys.current.is_some() && !allows_plain && !is_new(&*plain) => Err(EncryptionError::HasPlainData),
@@ -166,7 +241,8 @@ pub(crate) fn open(plain: Arc<dyn Disk>, keys: &MasterKeys, allows_plain: bool) 
     let examined = examine(plain.clone(), keys, allows_plain)?;
     let Some(master) = &keys.current else { return Ok(examined) };
     let _lock = kula_storage::lock_directory(&*plain)?;
-    // Another process may have made or changed the file before the lock was taken.
+    // Another process may have made or changed the files before the lock was taken.
+    convert::check_finished(&*plain)?;
     let (key, is_stored) = match key_file(&*plain)? {
         Some(file) => (keys.unwrap(&file)?, file.open(master).is_some()),
         None if is_new(&*plain) => (DirectoryKey::draw().map_err(StartError::Directory)?, false),
@@ -206,7 +282,11 @@ fn rewrap_snapshots(plain: &dyn Disk, previous: &MasterKey, master: &MasterKey) 
 
 /// Refuses a ring of a format whose nodes must be able to go back to a release without encryption.
 pub(crate) fn check_format(disk: &dyn Disk, ring: &kula_placement::Ring) -> Result<(), EncryptionError> {
-    if disk.master_key_id().is_none() || ring.is_none() || allows_encryption(ring.format) {
+    check_format_if(disk.master_key_id().is_some(), ring)
+}
+
+fn check_format_if(is_encrypted: bool, ring: &kula_placement::Ring) -> Result<(), EncryptionError> {
+    if !is_encrypted || ring.is_none() || allows_encryption(ring.format) {
         return Ok(());
     }
     Err(EncryptionError::NotFinalized { format: ring.format })

@@ -15,6 +15,18 @@ use std::{
 const KEY_TEXT_BYTES_MAX: u64 = 4_096;
 /// Longest wait for a command, which may ask a key service.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
+/// The pause after a command's first failure. Each further one doubles it.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+/// The longest pause, and so the longest that a node is later than its key service.
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+
+/// The reason why a source gave nothing, without a word of its output or its arguments.
+#[derive(Debug)]
+enum Failure {
+    /// A command ran, and failed or hung.
+    MayPass(String),
+    Final(String),
+}
 
 /// The command that runs now. The thread that hears signals must reach it while the start waits for its output.
 static RUNNING: Mutex<Option<Pid>> = Mutex::new(None);
@@ -51,21 +63,41 @@ impl<'a> KeySource<'a> {
     }
 
     pub(super) fn load(self) -> Result<MasterKey, EncryptionError> {
+        self.fetch().map_err(|(Failure::MayPass(why) | Failure::Final(why))| self.unreadable(why))
+    }
+
+    /// As `load`, but a failure that may pass goes to `pause` with the time to wait, and the source is asked again.
+    pub(super) fn load_patiently(self, mut pause: impl FnMut(&str, Duration)) -> Result<MasterKey, EncryptionError> {
+        let mut span = PAUSE_MIN;
+        loop {
+            match self.fetch() {
+                Ok(key) => return Ok(key),
+                Err(Failure::Final(why)) => return Err(self.unreadable(why)),
+                Err(Failure::MayPass(why)) => pause(&why, span),
+            }
+            span = PAUSE_MAX.min(2 * span);
+        }
+    }
+
+    fn fetch(self) -> Result<MasterKey, Failure> {
         let bytes = match self {
-            KeySource::File(path) => read_file(path).map_err(|error| error.to_string()),
+            KeySource::File(path) => read_file(path).map_err(|error| Failure::Final(error.to_string())),
             KeySource::Command(line) => run(line, COMMAND_TIMEOUT),
-        };
-        let key = bytes.and_then(|bytes| decode(&bytes).ok_or_else(|| not_a_key(&bytes)));
-        key.map(MasterKey::new).map_err(|why| EncryptionError::Unreadable { place: self.to_string(), why })
+        }?;
+        decode(&bytes).map(MasterKey::new).ok_or_else(|| Failure::Final(not_a_key(&bytes)))
+    }
+
+    fn unreadable(self, why: String) -> EncryptionError {
+        EncryptionError::Unreadable { place: self.to_string(), why }
     }
 }
 
-/// The arguments of a command are left out, because they may hold a token.
+/// The arguments of a command are left out, because they may hold a token. So may `NAME=VALUE` in the program's place.
 impl std::fmt::Display for KeySource<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             KeySource::File(path) => write!(f, "file:{path}"),
-            KeySource::Command(line) => match line.split_once(char::is_whitespace) {
+            KeySource::Command(line) => match line.split_once(|letter: char| letter.is_whitespace() || letter == '=') {
                 Some((program, _)) => write!(f, "command:{program} …"),
                 None => write!(f, "command:{line}"),
             },
@@ -83,14 +115,14 @@ fn read_bounded(input: impl Read) -> std::io::Result<Vec<u8>> {
     input.take(KEY_TEXT_BYTES_MAX).read_to_end(&mut bytes).map(|_| bytes)
 }
 
-/// The output of a command that has succeeded. Its messages go to the node's standard error.
+/// The output of a command that has succeeded. Its messages are dropped, because they may repeat its arguments or the key.
 #[allow(clippy::disallowed_methods, reason = "the command runs before any actor does")]
-fn run(line: &str, timeout: Duration) -> Result<Vec<u8>, String> {
+fn run(line: &str, timeout: Duration) -> Result<Vec<u8>, Failure> {
     let mut words = line.split_whitespace();
     let mut command = Command::new(words.next().unwrap_or_default());
     let mut noted = running();
-    let mut child =
-        command.args(words).stdin(Stdio::null()).stdout(Stdio::piped()).spawn().map_err(|it| it.to_string())?;
+    command.args(words).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
+    let mut child = command.spawn().map_err(|error| Failure::Final(error.to_string()))?;
     let (pid, (tell, told)) = (Pid::from_child(&child), mpsc::sync_channel(1));
     *noted = Some(pid);
     drop(noted);
@@ -103,11 +135,11 @@ fn run(line: &str, timeout: Duration) -> Result<Vec<u8>, String> {
     *running() = None;
     match outcome {
         Ok(Ok((status, output))) if status.success() => Ok(output),
-        Ok(Ok((status, _))) => Err(format!("it ended with {status}")),
-        Ok(Err(error)) => Err(error.to_string()),
+        Ok(Ok((status, _))) => Err(Failure::MayPass(format!("it ended with {status}"))),
+        Ok(Err(error)) => Err(Failure::MayPass(error.to_string())),
         Err(_) => {
             let _has_ended = kill_process(pid, Signal::KILL).is_err();
-            Err(format!("it did not end within {} s", timeout.as_secs()))
+            Err(Failure::MayPass(format!("it did not end within {} s", timeout.as_secs())))
         }
     }
 }
@@ -147,6 +179,24 @@ mod tests {
     }
 
     #[test]
+    #[allow(clippy::disallowed_methods, reason = "the command reads a real file")]
+    fn only_a_command_that_ran_and_failed_is_repeated_and_its_pauses_grow_to_a_bound() {
+        let path = std::env::temp_dir().join(format!("kula-late-key-{}", std::process::id()));
+        let (line, mut pauses) = (format!("cat {}", path.display()), Vec::new());
+        let key = KeySource::Command(&line).load_patiently(|_, pause| {
+            pauses.push(pause.as_secs());
+            if pauses.len() == 7 {
+                std::fs::write(&path, "ab".repeat(32)).unwrap();
+            }
+        });
+        std::fs::remove_file(&path).unwrap();
+        assert_eq!((key.unwrap().id(), pauses), (MasterKey::new([0xab; 32]).id(), vec![1, 2, 4, 8, 16, 30, 30]));
+        for setting in ["command:/no/such/program", "command:echo short", "file:/no/such/file"] {
+            assert!(KeySource::parse(setting).unwrap().load_patiently(|why, _| panic!("{why}")).is_err());
+        }
+    }
+
+    #[test]
     fn a_failure_names_its_source_without_arguments_and_nothing_of_the_output() {
         let load = |setting: &str| KeySource::parse(setting).unwrap().load().map(|_| ()).map_err(|it| it.to_string());
         assert_eq!(load(&format!("command:echo {}", "ab".repeat(32))), Ok(()));
@@ -154,13 +204,14 @@ mod tests {
             ("command:echo secret", "its 7 bytes are no key"),
             ("command:false secret", "exit status: 1"),
             ("command:/no/such/program", "No such file"),
+            ("command:TOKEN=secret program", "No such file"),
             ("file:/dev/zero", "its 4096 bytes"),
             ("file:/", "directory"),
         ] {
             let error = load(setting).unwrap_err();
             assert!(error.contains(words) && !error.contains("secret"), "{error}");
         }
-        assert!(run("sleep 600", Duration::ZERO).unwrap_err().contains("did not end"));
+        assert!(matches!(run("sleep 600", Duration::ZERO), Err(Failure::MayPass(why)) if why.contains("did not end")));
         assert_eq!(["/etc/key", "file:", "command: ", ""].map(KeySource::parse), [None; 4]);
     }
 }

@@ -4,7 +4,7 @@ use super::*;
 use kula_disk::{SimDisk, sim::CrashImages};
 use kula_storage::{IdentityFile, SnapshotId};
 
-fn keys(current: Option<u8>, previous: Option<u8>) -> MasterKeys {
+pub(super) fn keys(current: Option<u8>, previous: Option<u8>) -> MasterKeys {
     let key = |byte| MasterKey::new([byte; 32]);
     MasterKeys { current: current.map(key), previous: previous.map(key) }
 }
