@@ -64,6 +64,26 @@ class Settings(unittest.TestCase):
         self.assertEqual(self.accepted("encryption=null"), {})
         self.assertRaises(Refused, render, "encryption.previousSecret=old")
 
+    def test_a_pod_converts_its_volume_with_the_nodes_keys_only_if_asked(self):
+        sets = ("encryption.secret=new", "encryption.previousSecret=old")
+        self.assertRaises(StopIteration, container, render(*sets), "encrypt")
+        self.assertRaises(Refused, render, "encryption.convert=true")
+        objects = render(*sets, "encryption.convert=true", "settings.audit.directory=/data/kula/lines")
+        step, node = container(objects, "encrypt"), container(objects, "kula")
+        self.assertEqual(len(variables(step)), 3)
+        self.assertLessEqual(variables(step).items(), variables(node).items())
+        self.assertEqual(step["volumeMounts"], [one for one in node["volumeMounts"] if one["name"] != "size"])
+        data = variables(node)["KULA_NODE_DATA"]
+        self.assertIn(f"--data={data}", step["args"])
+        with tempfile.TemporaryDirectory() as folder:
+            arguments = [one.replace(data, f"{folder}/kula") for one in step["args"]]
+            self.assertIn("nothing to encrypt", run(KULA, *arguments, env=variables(step)))
+
+    def test_the_audit_can_go_to_standard_output(self):
+        self.assertEqual(self.accepted("audit.stdout=true"), {"KULA_AUDIT_STDOUT": "true"})
+        self.assertEqual(self.accepted("settings.audit.stdout=false"), {"KULA_AUDIT_STDOUT": "false"})
+        self.assertEqual(self.accepted("audit=null"), {})
+
     def test_off_lists_and_null_work_in_every_spelling(self):
         wanted = {"KULA_STORAGE_AUTO_SNAPSHOT": "off", "KULA_ACTORS_OFF": "expiry,lost"}
         for values in (

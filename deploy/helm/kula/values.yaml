@@ -57,6 +57,13 @@ encryption:
   previousSecret: ""
   # Lets pods with unencrypted volumes run beside encrypted ones, and join them.
   allowPlain: false
+  # Before its node starts, each pod encrypts a volume that is unencrypted, and gives one of previousSecret a new directory key.
+  # The volume must be less than half full (docs/operate/encryption.md).
+  convert: false
+
+audit:
+  # Each line of the audit also goes to the container's standard output, for a collector of logs (docs/operate/audit.md).
+  stdout: false
 
 # Further settings of docs/reference/settings.md, such as `log: {level: debug}`. A change restarts the pods one by one.
 settings: {}

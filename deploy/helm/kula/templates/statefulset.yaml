@@ -15,6 +15,11 @@
 {{- if and $encryption.previousSecret (not $encryption.secret) }}
 {{- fail "encryption.previousSecret needs encryption.secret, the key that replaces it" }}
 {{- end }}
+{{- if and $encryption.convert (not $encryption.secret) }}
+{{- fail "encryption.convert needs encryption.secret, the key with which volumes are encrypted" }}
+{{- end }}
+{{- $settings := dict }}
+{{- include "kula.flatten" (list $settings "" .Values.settings) }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -67,6 +72,26 @@ spec:
       initContainers:
         - name: certificate
           {{- include "kula.request" (list . "data") | nindent 10 }}
+        {{- if $encryption.convert }}
+        # A volume that is new, or has the master key already, is left as it is.
+        - name: encrypt
+          {{- include "kula.container" . | nindent 10 }}
+          args: [encrypt, --data=/data/kula, --allow-new]
+          env:
+            {{- range $setting, $_ := $masterKeys }}
+            - {name: KULA_ENCRYPTION_{{ upper $setting }}, value: "file:/encryption/{{ $setting }}/master.key"}
+            {{- end }}
+            {{- with get $settings "audit.directory" }}
+            - {name: KULA_AUDIT_DIRECTORY, value: {{ replace "$" "$$" . | quote }}}
+            {{- end }}
+          # The node's resources are reserved anyway, and the small ones would slow the copy.
+          resources: {{ toJson .Values.resources }}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            {{- range $setting, $_ := $masterKeys }}
+            - {name: encryption-{{ $setting | replace "_" "-" }}, mountPath: /encryption/{{ $setting }}, readOnly: true}
+            {{- end }}
+        {{- end }}
       containers:
         - name: kula
           {{- include "kula.container" . | nindent 10 }}
@@ -87,8 +112,6 @@ spec:
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             - {name: KULA_NODE_RACK, value: "zone-$(ZONE)"}
             {{- end }}
-            {{- $settings := dict }}
-            {{- include "kula.flatten" (list $settings "" .Values.settings) }}
             # A pod sees all cores and all memory of its machine.
             {{- range $key, $resource := dict "node.threads" "cpu" "node.memory" "memory" }}
             {{- if not (hasKey $settings $key) }}
@@ -111,6 +134,7 @@ spec:
             {{- $_ := set $own (print "encryption." $setting) (printf "file:/encryption/%s/master.key" $setting) }}
             {{- end }}
             {{- if $encryption.allowPlain }}{{ $_ := set $own "encryption.allow_plain" true }}{{ end }}
+            {{- if (.Values.audit | default dict).stdout }}{{ $_ := set $own "audit.stdout" true }}{{ end }}
             {{- $taken := list "node.name" "listen.advertise" "listen.peer" "listen.http" "listen.cql" "join.seeds" "join.expect" "autoscale.min_nodes" "autoscale.max_nodes" }}
             {{- range $key, $_ := $settings }}
             {{- if or (hasKey $own $key) (has $key $taken) (and $.Values.racks.byZone (eq $key "node.rack")) }}
