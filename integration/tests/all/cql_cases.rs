@@ -7,7 +7,7 @@ use crate::{
     restore_table::{kula, script},
     tls::succeeds,
 };
-use kula_cql::client::Config;
+use kula_cql::client::{Blocking, Config};
 
 const SHOP: &str = "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}";
 
@@ -146,5 +146,231 @@ fn a_copy_of_a_table_has_its_columns_masks_and_options_and_neither_its_rows_nor_
     ] {
         let error = cql.query(refused).unwrap_err().to_string();
         assert!(error.contains(code), "{refused}: {error}");
+    }
+}
+
+fn refuses(cql: &Blocking, text: &str, cause: &str) {
+    let error = cql.query(text).expect_err(text).to_string();
+    assert!(error.contains(cause), "{text}: {error}");
+}
+
+fn warns(cql: &Blocking, text: &str, cause: &str) {
+    let warnings = cql.query(text).unwrap_or_else(|error| panic!("{text}: {error}")).warnings.concat();
+    assert!(warnings.contains(cause), "{text}: {warnings}");
+}
+
+#[test]
+fn a_script_goes_on_after_its_statements_about_system_keyspaces() {
+    let sandbox = Sandbox::new("cql_system_scripts");
+    let node = Node::start(&sandbox, &[]);
+    let (cql, mut traced) = (cql(&node), cql(&node));
+    let with = "WITH replication = {'class': 'NetworkTopologyStrategy', 'old_dc': 3} AND durable_writes = true";
+    let keyspaces = || cql.rows("SELECT * FROM system_schema.keyspaces").unwrap();
+    let before = keyspaces();
+    for keyspace in ["system_auth", "system_distributed", "system_traces"] {
+        for verb in ["ALTER KEYSPACE", "CREATE KEYSPACE", "CREATE KEYSPACE IF NOT EXISTS"] {
+            warns(&cql, &format!("{verb} {keyspace} {with}"), "no effect");
+        }
+        refuses(&cql, &format!("ALTER KEYSPACE {keyspace} WITH replication = {{'class': 'None'}}"), "K1216");
+        refuses(&cql, &format!("DROP KEYSPACE {keyspace}"), "K1217");
+    }
+    script(&cql, "TRUNCATE system_traces.events");
+    warns(&cql, "TRUNCATE system_distributed.repair_history", "no effect");
+    assert_eq!(keyspaces(), before);
+    for text in [
+        &format!("ALTER KEYSPACE system {with}"),
+        &format!("CREATE KEYSPACE IF NOT EXISTS system_schema {with}"),
+        "TRUNCATE system_auth.roles",
+        "TRUNCATE system_distributed.type_fields",
+        "ALTER TABLE system_traces.events WITH comment = 'a'",
+    ] {
+        refuses(&cql, text, "K1217");
+    }
+
+    traced.options.is_traced = true;
+    traced.query("SELECT * FROM system.local").unwrap();
+    let has_rows = |table| !cql.rows(&format!("SELECT * FROM system_traces.{table}")).unwrap().is_empty();
+    assert!(has_rows("sessions"));
+    script(&cql, "TRUNCATE system_traces.events; TRUNCATE system_traces.sessions");
+    assert!(!has_rows("sessions") && !has_rows("events"));
+    traced.query("SELECT * FROM system.local").unwrap();
+    assert!(has_rows("sessions"));
+    refuses(&cql, &format!("CREATE KEYSPACE system_traces {with}"), "exists already");
+}
+
+#[test]
+fn a_definition_that_kula_refuses_does_nothing_under_if_not_exists_while_its_name_is_taken() {
+    let sandbox = Sandbox::new("cql_if_not_exists");
+    let node = Node::start(&sandbox, &[]);
+    let cql = cql(&node);
+    let view = "shop.w AS SELECT * FROM shop.t WHERE k IS NOT NULL AND v IS NOT NULL PRIMARY KEY (v, k)";
+    script(
+        &cql,
+        &format!(
+            "{SHOP}; CREATE TYPE shop.u (a int); CREATE TABLE shop.t (k int PRIMARY KEY, v text);
+            CREATE INDEX i ON shop.t (v); CREATE MATERIALIZED VIEW {view}"
+        ),
+    );
+    let sasi = "USING 'org.apache.cassandra.index.sasi.SASIIndex'";
+    let statements = [
+        "CREATE KEYSPACE IF NOT EXISTS shop WITH replication = {'class': 'NetworkTopologyStrategy', 'old_dc': 3}",
+        "CREATE KEYSPACE IF NOT EXISTS shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': '3/1'}",
+        "CREATE TYPE IF NOT EXISTS shop.u (a 'org.example.Type')",
+        "CREATE TABLE IF NOT EXISTS shop.t (k int PRIMARY KEY) WITH compaction = {'class': 'org.example.Own'}",
+        "CREATE TABLE IF NOT EXISTS shop.t LIKE shop.gone",
+        &format!("CREATE CUSTOM INDEX IF NOT EXISTS i ON shop.t (v) {sasi}"),
+        &format!("CREATE MATERIALIZED VIEW IF NOT EXISTS {view} WITH cdc = true"),
+    ];
+    let before = cql.rows("DESCRIBE KEYSPACE shop").unwrap();
+    for text in statements {
+        script(&cql, text);
+        assert!(cql.query(&text.replace("IF NOT EXISTS", "")).is_err(), "{text}");
+    }
+    assert_eq!(cql.rows("DESCRIBE KEYSPACE shop").unwrap(), before);
+    refuses(&cql, &format!("CREATE CUSTOM INDEX IF NOT EXISTS j ON shop.t (v) {sasi}"), "K1204");
+
+    let prepared = cql.prepare(statements[3]).unwrap();
+    script(&cql, "DROP KEYSPACE shop");
+    statements.into_iter().for_each(|text| assert!(cql.query(text).is_err(), "{text}"));
+    script(&cql, SHOP);
+    assert!(cql.run(async |client| client.execute(&prepared, Default::default(), &Default::default()).await).is_err());
+}
+
+#[test]
+fn spellings_of_earlier_releases_and_values_without_use_are_taken() {
+    let sandbox = Sandbox::new("cql_old_spellings");
+    let node = Node::start(&sandbox, &[]);
+    let cql = cql(&node);
+    script(&cql, "CREATE TABLE kv.t (k int PRIMARY KEY, id timeuuid, s smallint, b tinyint, d duration)");
+    for (option, named, shown) in [
+        ("compression = {'sstable_compression': 'DeflateCompressor'}", "sstable_compression", "DeflateCompressor'"),
+        ("compression = {'class': 'LZ4Compressor', 'chunk_length_kb': 64}", "length_kb", "'chunk_length_in_kb': '64'"),
+        ("compression = {'sstable_compression': '', 'chunk_length_kb': 64}", "empty", "{'enabled': 'false'}"),
+        ("compaction = {'class': 'DateTieredCompactionStrategy', 'base_time_seconds': 60}", "DateTiered", "TimeWindow"),
+        (
+            "compaction = {'class': 'DateTieredCompactionStrategy', 'max_window_size_seconds': 7200}",
+            "DateTiered",
+            "'compaction_window_size': '120', 'compaction_window_unit': 'MINUTES'",
+        ),
+        ("replicate_on_write = true AND comment = 'kept'", "replicate_on_write", "comment = 'kept'"),
+    ] {
+        warns(&cql, &format!("ALTER TABLE kv.t WITH {option}"), named);
+        let described = &cql.rows("DESCRIBE TABLE kv.t").unwrap()[0][3];
+        assert!(described.contains(shown), "{option}: {described}");
+    }
+    refuses(&cql, "ALTER TABLE kv.t WITH compression = {'sstable_compression': 'Zip'}", "K1216");
+
+    script(&cql, "INSERT INTO kv.t (k, id, s, b, d) VALUES (1, minTimeuuid(86400000), 1, 1, 1h)");
+    let times = cql.rows("SELECT dateOf(id), unixTimestampOf(id) FROM kv.t").unwrap();
+    assert_eq!(times, [["1970-01-02T00:00:00.000Z", "86400000"]]);
+    assert!(cql.query("SELECT dateOf(s) FROM kv.t").is_err());
+    script(&cql, r#"INSERT INTO kv.t JSON '{"k": 1, "s": "", "b": "", "d": ""}' DEFAULT UNSET"#);
+    assert_eq!(cql.rows("SELECT s, b, d FROM kv.t").unwrap(), [["null"; 3]]);
+
+    let none = "WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 0}";
+    warns(&cql, &format!("CREATE KEYSPACE none {none}"), "the factor is 1, and not 0");
+    script(&cql, SHOP);
+    warns(&cql, &format!("ALTER KEYSPACE shop {none}"), "the factor is 3, and not 0");
+    warns(&cql, "ALTER KEYSPACE shop WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 0}", "is 3");
+}
+
+const COMPACT: &str = "
+    CREATE TABLE shop.points (key blob, column1 blob, value blob, PRIMARY KEY ((key), column1)) WITH COMPACT STORAGE;
+    CREATE TABLE shop.flat (k int PRIMARY KEY, a int, value int) WITH COMPACT STORAGE AND extensions = {'a': 'b'};
+    CREATE TABLE shop.names (k int, c int, d int, PRIMARY KEY (k, c, d)) WITH COMPACT STORAGE;
+    CREATE TABLE shop.prices (k int, c decimal, v int, PRIMARY KEY (k, c)) WITH COMPACT STORAGE";
+
+#[test]
+fn a_compact_table_has_no_rows_without_values() {
+    let sandbox = Sandbox::new("cql_compact_rows");
+    let node = Node::start(&sandbox, &[]);
+    let cql = cql(&node);
+    script(&cql, &format!("{SHOP}; {COMPACT}"));
+    let count = |table| cql.rows(&format!("SELECT * FROM shop.{table}")).unwrap().len();
+    let insert = "INSERT INTO shop.points (key, column1, value) VALUES (0xaa, 0x01, 0xff)";
+    script(&cql, "ALTER TABLE shop.points WITH extensions = {} AND comment = 'still compact'");
+    for write in [
+        insert,
+        &format!("{insert} IF NOT EXISTS"),
+        &format!("BEGIN BATCH {insert} APPLY BATCH"),
+        r#"INSERT INTO shop.points JSON '{"key": "0xaa", "column1": "0x01", "value": "0xff"}'"#,
+    ] {
+        script(&cql, write);
+        assert_eq!(cql.rows(&format!("{insert} IF NOT EXISTS")).unwrap(), [["false", "0xaa", "0x01", "0xff"]]);
+        script(&cql, "DELETE value FROM shop.points WHERE key = 0xaa AND column1 = 0x01");
+        assert_eq!(count("points"), 0, "{write}");
+    }
+    script(
+        &cql,
+        r#"INSERT INTO shop.points JSON '{"key": "0xaa", "column1": "0x02"}'; INSERT INTO shop.names (k, c, d) VALUES (1, 2, 3);
+        INSERT INTO shop.flat (k, a, value) VALUES (1, 2, null); INSERT INTO shop.flat (k, a) VALUES (2, null);
+        INSERT INTO shop.prices (k, c, v) VALUES (1, 1.50, 1); INSERT INTO shop.prices (k, c, v) VALUES (1, 2.50, 1);
+        DELETE v FROM shop.prices WHERE k = 1 AND c = 2.5"#,
+    );
+    assert_eq!(["points", "names", "flat"].map(count), [0, 1, 1]);
+    assert_eq!(cql.rows("SELECT c FROM shop.prices").unwrap(), [["1.50"]]);
+
+    for (text, cause) in [
+        ("INSERT INTO shop.points (key, column1) VALUES (0xaa, 0x01)", "value needs a value"),
+        ("INSERT INTO shop.names (k, c) VALUES (1, 2)", "part of the key"),
+        ("ALTER TABLE shop.flat ADD b int", "no new columns"),
+        ("ALTER TABLE shop.points DROP value", "last column"),
+        ("ALTER TABLE shop.points DROP COMPACT STORAGE", "K1204"),
+        ("CREATE INDEX ON shop.points (value)", "takes an index only"),
+        ("CREATE TABLE shop.t (k int PRIMARY KEY) WITH COMPACT STORAGE", "needs a clustering column"),
+        ("CREATE TABLE shop.t (k int PRIMARY KEY, l list<int>) WITH COMPACT STORAGE", "only frozen"),
+        ("CREATE TABLE shop.t (k int, c int, s int static, PRIMARY KEY (k, c)) WITH COMPACT STORAGE", "no static"),
+        ("CREATE TABLE shop.t (k int, c int, a int, b int, PRIMARY KEY (k, c)) WITH COMPACT STORAGE", "at most one"),
+        ("CREATE TABLE shop.t (k int PRIMARY KEY) WITH extensions = {'kula.compact_storage': 'true'}", "reserved"),
+    ] {
+        refuses(&cql, text, cause);
+    }
+    script(
+        &cql,
+        "ALTER TABLE shop.points RENAME column1 TO at; CREATE INDEX ON shop.flat (a); ALTER TABLE shop.flat DROP value",
+    );
+}
+
+#[test]
+fn a_compact_table_stays_compact_when_it_is_described_copied_restored_or_migrated() {
+    let sandboxes = ["cql_compact_source", "cql_compact_target"].map(Sandbox::new);
+    let nodes = [&sandboxes[0], &sandboxes[1]].map(|sandbox| Node::start(sandbox, &[]));
+    let (source, target) = (cql(&nodes[0]), cql(&nodes[1]));
+    script(&source, &format!("{SHOP}; {COMPACT}").replace("': 3}", "': 1}"));
+    let listed = |cql: &Blocking, what, table| {
+        let rows = cql.rows(&format!("SELECT {what} WHERE keyspace_name = 'shop' AND table_name {table}")).unwrap();
+        Vec::from_iter(rows.iter().map(|row| row.join(" "))).join("; ")
+    };
+    let flags = |cql| listed(cql, "table_name, flags FROM system_schema.tables", "> 'd'");
+    let columns = |table| listed(&source, "column_name, kind, type FROM system_schema.columns", table);
+    let expected = "flat {}; names {'compound', 'dense'}; points {'dense'}; prices {'dense'}";
+    assert_eq!(flags(&source), expected);
+    assert_eq!(
+        columns("= 'flat'"),
+        "a static int; column1 clustering text; k partition_key int; value static int; value1 regular blob"
+    );
+    assert!(columns("= 'names'").ends_with("value regular empty"));
+
+    let described = |table| source.rows(&format!("DESCRIBE TABLE shop.{table}")).unwrap()[0][3].clone();
+    let text = described("flat");
+    assert!(text.contains("WITH COMPACT STORAGE") && text.contains("extensions = {'a': 'b'}"), "{text}");
+    script(&source, &format!("DROP TABLE shop.flat; {text} CREATE TABLE shop.copy LIKE shop.flat"));
+    assert_eq!([described("flat"), described("copy").replace("shop.copy", "shop.flat")], [text.clone(), text]);
+
+    script(
+        &source,
+        "INSERT INTO shop.points (key, column1, value) VALUES (0xaa, 0x01, 0xff); INSERT INTO shop.flat (k, a) VALUES (1, 2);
+        INSERT INTO shop.names (k, c, d) VALUES (1, 2, 3); DROP TABLE shop.points",
+    );
+    succeeds(&mut kula(&nodes[0], "table restore shop.points"));
+    let from = &sandboxes[0].address;
+    for verb in ["copy", "verify"] {
+        let mut command = kula(&nodes[1], &format!("migrate {verb} --from {from} --keyspace shop"));
+        succeeds(command.current_dir(&sandboxes[1].directory));
+    }
+    assert_eq!(flags(&target), expected);
+    for table in ["points", "flat", "names"] {
+        let rows = |cql: &Blocking| cql.rows(&format!("SELECT * FROM shop.{table}")).unwrap();
+        assert!(rows(&source).len() == 1 && rows(&source) == rows(&target), "{table}");
     }
 }

@@ -70,7 +70,7 @@ impl Plan {
                     Err(RemovalError::Minority(minority)) => Err(minority.into()),
                 }
             }
-            Ok(None) => Ok(Outcome::default()),
+            Ok(None) => Ok(self.unchanged()),
             Err(failure) => Err(failure),
         };
         report(outcome.as_ref().err().map(|failure| failure.code));
@@ -108,6 +108,12 @@ impl Plan {
         }
         let text = "other statements keep adding fields to the type; send this one again".into();
         Ok(Err(Failure { kind: ErrorKind::Overloaded, text, code: &kula_operator::codes::OVERLOADED }))
+    }
+
+    /// The answer to a statement that leaves nothing to do.
+    pub(super) fn unchanged(&self) -> Outcome {
+        let is_idle = matches!(self.action, Action::Idle(_));
+        Outcome { change: None, warnings: if is_idle { self.option_warnings.clone() } else { Vec::new() } }
     }
 
     /// The meaning of the operator's answer. `after` is the catalog at the time of the answer.
@@ -158,7 +164,7 @@ impl Plan {
             Action::CreateView(new) => (Created, SchemaTarget::Table(new.name.to_string())),
             Action::AlterView(name, ..) => (Updated, SchemaTarget::Table(name.to_string())),
             Action::DropView(name, _) => (Dropped, SchemaTarget::Table(name.to_string())),
-            Action::Truncate(_) | Action::DropIndex(_, None) => return None,
+            Action::Truncate(_) | Action::DropIndex(_, None) | Action::Idle(_) => return None,
         };
         Some(SchemaChange { kind, keyspace: self.keyspace.to_string(), target })
     }
@@ -191,12 +197,14 @@ impl Plan {
             | Action::DropIndex(..) => Permission::Alter,
             Action::DropKeyspace | Action::DropTable(_) | Action::DropType(_) => Permission::Drop,
             Action::Truncate(_) => Permission::Modify,
+            Action::Idle(ref idle) => idle.permission,
         }
     }
 
     pub fn resource(&self) -> Resource {
         let keyspace = self.keyspace.to_string();
         match &self.action {
+            Action::Idle(idle) => idle.resource.clone(),
             Action::CreateKeyspace(_) => Resource::AllKeyspaces,
             Action::AlterKeyspace(_)
             | Action::DropKeyspace
@@ -226,7 +234,7 @@ impl Plan {
                 let table = Resource::Table { keyspace: self.keyspace.to_string(), table: name.to_string() };
                 return Some((Use::Audit { needs_superuser: false }, table, with_level(new.options.audit()?)));
             }
-            Action::AlterTable(_, Alteration::Options(options)) if let Some(level) = options.audit() => {
+            Action::AlterTable(_, Alteration::Options(options, _)) if let Some(level) = options.audit() => {
                 return Some((Use::setting(level), self.resource(), with_level(level)));
             }
             Action::DropKeyspace | Action::DropTable(_) => Use::Drop,
@@ -244,7 +252,8 @@ impl Plan {
             | Action::DropType(_)
             | Action::DropIndex(_, None)
             | Action::AlterView(_, None, _)
-            | Action::DropView(_, None) => return None,
+            | Action::DropView(_, None)
+            | Action::Idle(_) => return None,
         };
         Some((access, self.resource(), self.summary()))
     }
@@ -253,6 +262,7 @@ impl Plan {
     pub fn summary(&self) -> String {
         let keyspace = &self.keyspace;
         match &self.action {
+            Action::Idle(idle) => idle.summary.clone(),
             Action::CreateKeyspace(_) => format!("CREATE KEYSPACE {keyspace}"),
             Action::AlterKeyspace(_) => format!("ALTER KEYSPACE {keyspace}"),
             Action::DropKeyspace => format!("DROP KEYSPACE {keyspace}"),

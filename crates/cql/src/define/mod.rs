@@ -4,11 +4,14 @@
 //! `carry_out` passes that command to the operator. All but the last step are pure.
 
 mod carry_out;
+mod compact;
 mod copy;
 mod events;
+mod idle;
 mod idle_options;
 mod indexes;
 mod masks;
+mod old_options;
 mod option_warnings;
 mod options;
 mod prepare;
@@ -21,6 +24,7 @@ mod user_types;
 pub(crate) mod views;
 
 pub use carry_out::Arbiter;
+pub(crate) use compact::is_compact;
 pub use events::changes;
 pub(crate) use events::in_order_of_use;
 pub use kula_operator::Catalog;
@@ -60,6 +64,20 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// A plan without a condition, warnings or masks.
+    fn plain(keyspace: Name, action: Action) -> Plan {
+        Plan {
+            keyspace,
+            action,
+            is_conditional: false,
+            option_warnings: Vec::new(),
+            masks: Vec::new(),
+            can_unmask: false,
+            source: None,
+            timeout: crate::limits::SCHEMA_CHANGE_TIMEOUT,
+        }
+    }
+
     pub(crate) fn breach(&self, guardrails: &crate::guardrails::Guardrails) -> Option<crate::guardrails::Breach> {
         match self.action {
             Action::DropTable(_) | Action::Truncate(_) => guardrails.of_emptied_table(),
@@ -109,6 +127,7 @@ enum Action {
     /// The view, and its table as for `DropIndex`.
     AlterView(Name, Option<Name>, TableOptions),
     DropView(Name, Option<Name>),
+    Idle(idle::Idle),
 }
 
 /// A column or field. Its type is text, because the user types in it may be others by the time the plan is carried out.
@@ -126,6 +145,7 @@ struct NewTable {
     options: TableOptions,
     /// `WITH id = ..`, which has no effect: a table's id follows from its definition.
     id: Option<Uuid>,
+    is_compact: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -143,7 +163,8 @@ enum Alteration {
         if_exists: bool,
         columns: Vec<(Identifier, Identifier)>,
     },
-    Options(TableOptions),
+    /// With the entries of `extensions`, if the statement gives that option.
+    Options(TableOptions, Option<options::Entries>),
     /// The mask is in `Plan::masks`.
     Mask {
         if_exists: bool,

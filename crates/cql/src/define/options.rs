@@ -1,6 +1,6 @@
 //! The options behind `WITH`: their forms, and the values that those of a table take.
 
-use super::{excerpt, idle_options::OF_SCYLLA, storage_options};
+use super::{compact::EXTENSION_COMPACT, excerpt, idle_options::OF_SCYLLA, old_options::respelt, storage_options};
 use crate::{
     refusal::{Reason, Refusal},
     syntax::{OptionValue, TableOption},
@@ -111,7 +111,7 @@ pub fn table_options(given: &[TableOption]) -> Result<(TableOptions, Option<Uuid
     let known: Vec<_> =
         names.chain(["comment", "default_time_to_live", "id", "timestamps", "audit"]).chain(OF_SCYLLA).collect();
     let (mut options, mut id, mut window) = (TableOptions::default(), None, None);
-    each_option(given, &known, |option| {
+    each_option(&respelt(given).0, &known, |option| {
         if option.name == "id" {
             id = Some(option.text()?.parse().map_err(|_| option.wrong("it is a uuid"))?);
             return Ok(());
@@ -128,9 +128,20 @@ pub fn table_options(given: &[TableOption]) -> Result<(TableOptions, Option<Uuid
     Ok((options, id))
 }
 
+/// The entries of `extensions` that are stored as they are given; None if the option is not given.
+pub fn stored_extensions(given: &[TableOption]) -> Option<Entries> {
+    let value = &given.iter().find(|option| option.name.text == "extensions")?.value;
+    let mut entries = Given { name: "", value }.entries().ok()?;
+    entries.retain(|key, _| ![EXTENSION_AUDIT, EXTENSION_TIMESTAMPS, EXTENSION_WINDOW].contains(&key.as_str()));
+    Some(entries)
+}
+
 /// The literal of `extensions` without Kula's own entries, which take effect.
 fn extensions(option: Given, options: &mut TableOptions, window: &mut Option<Window>) -> Result<String, Reason> {
     let mut entries = option.entries()?;
+    if entries.contains_key(EXTENSION_COMPACT) {
+        return Err(option.wrong(format!("'{EXTENSION_COMPACT}' is reserved; write WITH COMPACT STORAGE")));
+    }
     *window = entries.remove(EXTENSION_WINDOW).map(|span| span.parse()).transpose().map_err(|why| option.wrong(why))?;
     if let Some(word) = entries.remove(EXTENSION_TIMESTAMPS) {
         options.set_cql("timestamps", &timestamps(option, &word)?).map_err(|error| option.wrong(error))?;

@@ -1,10 +1,12 @@
 //! From the tree of a schema statement to its plan: all checks that need no schema.
 
 use super::{
-    Action, Alteration, Declared, NewTable, Plan, impossible, options::table_options, replication::KeyspaceOptions,
+    Action, Alteration, Declared, NewTable, Plan, compact, idle, impossible,
+    old_options::respelt,
+    options::{stored_extensions, table_options},
+    replication::KeyspaceOptions,
 };
 use crate::{
-    limits::SCHEMA_CHANGE_TIMEOUT,
     markers::Markers,
     refusal::{Reason, Refusal},
     scope::{Scope, without_frozen_vectors},
@@ -20,29 +22,21 @@ use std::str::FromStr;
 /// The plan of a schema statement; None for any other statement. `scope` gives the keyspace in use, and the table of
 /// an index, on which a role needs its permission.
 pub fn prepare(statement: &Statement, scope: Scope) -> Option<Result<Plan, Refusal>> {
+    let plan = idle::of_system(statement, scope).or_else(|| as_written(statement, scope))?;
+    Some(plan.or_else(|refusal| idle::of_existing(statement, scope, &refusal).ok_or(refusal)))
+}
+
+fn as_written(statement: &Statement, scope: Scope) -> Option<Result<Plan, Refusal>> {
+    let plan = |keyspace, is_conditional, action: &dyn Fn() -> Result<Action, Refusal>| {
+        let plain = Plan::plain(keyspace, action()?);
+        let (option_warnings, can_unmask) = (option_warnings(statement, scope), can_unmask(statement, scope));
+        Ok(Plan { is_conditional, option_warnings, masks: masks(statement)?, can_unmask, ..plain })
+    };
     let within = |name: &QualifiedName, is_conditional, action: &dyn Fn() -> Result<Action, Refusal>| {
-        Ok(Plan {
-            keyspace: keyspace_of(name, scope)?,
-            action: action()?,
-            is_conditional,
-            option_warnings: option_warnings(statement, scope),
-            masks: masks(statement)?,
-            can_unmask: can_unmask(statement, scope),
-            source: None,
-            timeout: SCHEMA_CHANGE_TIMEOUT,
-        })
+        plan(keyspace_of(name, scope)?, is_conditional, action)
     };
     let of_keyspace = |name: &syntax::Name, is_conditional, action: &dyn Fn() -> Result<Action, Refusal>| {
-        Ok(Plan {
-            keyspace: user_keyspace(name)?,
-            action: action()?,
-            is_conditional,
-            option_warnings: option_warnings(statement, scope),
-            masks: masks(statement)?,
-            can_unmask: can_unmask(statement, scope),
-            source: None,
-            timeout: SCHEMA_CHANGE_TIMEOUT,
-        })
+        plan(user_keyspace(name)?, is_conditional, action)
     };
     Some(match statement {
         Statement::CreateKeyspace(create) => of_keyspace(&create.name, create.if_not_exists, &|| {
@@ -120,7 +114,7 @@ pub(crate) fn names_nothing(statement: &Statement, scope: Scope) -> bool {
 
 impl Plan {
     /// The plan with the wait that `USING TIMEOUT` asks for.
-    fn within(mut self, clause: Option<&syntax::Term>) -> Result<Plan, Refusal> {
+    pub(super) fn within(mut self, clause: Option<&syntax::Term>) -> Result<Plan, Refusal> {
         let mut markers = Markers::default();
         let clause = timeout::prepare(clause, &mut markers)?;
         if !markers.is_empty() {
@@ -175,13 +169,17 @@ fn option_warnings(statement: &Statement, scope: Scope) -> Vec<String> {
         Statement::CreateKeyspace(create) => (&create.options, false),
         Statement::AlterKeyspace(alter) => (&alter.options, false),
         Statement::CreateIndex(create) => (&create.options, false),
+        Statement::CreateView(create) => return respelt(&create.view.options).1,
+        Statement::AlterView(alter) => return respelt(&alter.options).1,
         _ => (&[], false),
     };
     warnings_of(options, has_counters)
 }
 
 pub(super) fn warnings_of(options: &[syntax::TableOption], has_counters: bool) -> Vec<String> {
-    [super::option_warnings::warnings(options), super::idle_options::warnings(options, has_counters)].concat()
+    let (options, of_spellings) = respelt(options);
+    [of_spellings, super::option_warnings::warnings(&options), super::idle_options::warnings(&options, has_counters)]
+        .concat()
 }
 
 pub(super) fn not_there(name: &syntax::Name, feature: &'static str) -> Refusal {
@@ -222,9 +220,6 @@ fn column(column: &ColumnDefinition) -> Result<(Declared, ColumnKind), Refusal> 
 
 fn new_table(create: &CreateTable) -> Result<NewTable, Refusal> {
     let table = &create.name.name;
-    if create.compact_storage {
-        return Err(not_there(table, "tables with COMPACT STORAGE"));
-    }
     if create.partition_key.is_empty() {
         return Err(Refusal::at(table.at, impossible("a table needs a PRIMARY KEY")));
     }
@@ -249,8 +244,11 @@ fn new_table(create: &CreateTable) -> Result<NewTable, Refusal> {
     let partition_key = create.partition_key.iter().map(&mut take).collect::<Result<_, _>>()?;
     let clustering: Vec<Declared> = create.clustering.iter().map(&mut take).collect::<Result<_, _>>()?;
     let clustering = clustering.into_iter().zip(orders(create)?).collect();
-    let (options, id) = table_options(&create.options)?;
-    Ok(NewTable { partition_key, clustering, others, options, id })
+    let (mut options, id) = table_options(&create.options)?;
+    if create.compact_storage {
+        options = compact::marked(&options, &stored_extensions(&create.options).unwrap_or_default())?;
+    }
+    Ok(NewTable { partition_key, clustering, others, options, id, is_compact: create.compact_storage })
 }
 
 /// The order of each clustering column. `CLUSTERING ORDER BY` names the first of them; the others are ascending.
@@ -289,8 +287,8 @@ fn alteration(change: &TableChange, table: &syntax::Name) -> Result<Alteration, 
             };
             Alteration::Rename { if_exists: *if_exists, columns: columns.iter().map(pair).collect::<Result<_, _>>()? }
         }
-        TableChange::Options(options) => match table_options(options)? {
-            (options, None) => Alteration::Options(options),
+        TableChange::Options(given) => match table_options(given)? {
+            (options, None) => Alteration::Options(options, stored_extensions(given)),
             (_, Some(_)) => {
                 let problem = "a table keeps its id".into();
                 return Err(Refusal::at(table.at, Reason::OptionValue { option: "id", problem }));
@@ -302,6 +300,6 @@ fn alteration(change: &TableChange, table: &syntax::Name) -> Result<Alteration, 
         TableChange::Mask { if_exists, column, .. } => {
             Alteration::Mask { if_exists: *if_exists, column: parsed(column)? }
         }
-        TableChange::DropCompactStorage => return Err(not_there(table, "tables with COMPACT STORAGE")),
+        TableChange::DropCompactStorage => return Err(not_there(table, "changes by DROP COMPACT STORAGE")),
     })
 }

@@ -55,9 +55,15 @@ impl KeyspaceOptions {
         Ok(options)
     }
 
+    pub fn has_replication(&self) -> bool {
+        self.class.is_some()
+    }
+
     /// The settings after the statement. `before` is None for a new keyspace.
     pub fn settings(&self, before: Option<&KeyspaceSettings>, ring: &Ring) -> Result<KeyspaceSettings, Reason> {
         let replication = match (&self.class, before) {
+            (Some(class), Some(before)) if class.has_no_replica() => wanted(before),
+            (Some(class), None) if class.has_no_replica() => Class::Simple { rf: None }.replication(None, ring)?,
             (Some(class), _) => class.replication(before, ring)?,
             (None, Some(before)) => wanted(before),
             (None, None) => {
@@ -80,6 +86,9 @@ impl KeyspaceOptions {
         let Some(class) = &self.class else { return warnings };
         if matches!(class, Class::Simple { rf: None }) {
             warnings.push(format!("{SIMPLE} names no '{FACTOR}', so the factor is {}", wanted(settings).rf));
+        }
+        if class.has_no_replica() {
+            warnings.push(format!("a keyspace needs a replica, so the factor is {}, and not 0", wanted(settings).rf));
         }
         let mut datacentres = datacentres(ring);
         datacentres.retain(|dc| owners_in(ring, dc) > 0 || settings.rf_by_dc.contains_key(*dc));
@@ -109,6 +118,14 @@ impl Class {
             (SIMPLE, _) => Err(wrong(format!("{SIMPLE} takes '{FACTOR}' and nothing else"))),
             (NETWORK_TOPOLOGY, rf) => Ok(Class::NetworkTopology { rf, by_dc }),
             (other, _) => Err(wrong(format!("'class' is {SIMPLE} or {NETWORK_TOPOLOGY}, not {:?}", excerpt(other)))),
+        }
+    }
+
+    /// Whether every factor is 0. Cassandra then keeps a keyspace that can be neither read nor written.
+    fn has_no_replica(&self) -> bool {
+        match self {
+            Class::Simple { rf } => *rf == Some(0),
+            Class::NetworkTopology { rf, by_dc } => rf.iter().chain(by_dc.values()).max() == Some(&0),
         }
     }
 

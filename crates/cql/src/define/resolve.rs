@@ -1,9 +1,11 @@
 //! From a plan to the command that it stands for under the schema of the moment. Pure.
 
-use super::{Action, Alteration, Catalog, Declared, NewTable, Plan, impossible};
+use super::{Action, Alteration, Catalog, Declared, NewTable, Plan, compact, impossible};
 use crate::refusal::Reason;
 use kula_catalog::Command;
-use kula_schema::{ColumnKind, NewColumn, NewColumns, Schema, Table, TableChange, TableDefinition, TableKind};
+use kula_schema::{
+    ChangeError, ColumnKind, NewColumn, NewColumns, Schema, Table, TableChange, TableDefinition, TableKind,
+};
 use kula_types::{Name, Timestamp};
 use kula_values::{Field, Identifier, Native, Type, TypeError};
 
@@ -40,11 +42,12 @@ impl Plan {
         let has_keyspace = schema.keyspace(keyspace.as_str()).is_some();
         let no_keyspace = || Reason::unknown("keyspace", keyspace.as_str(), schema.keyspaces().map(|(name, _)| name));
         match &self.action {
+            Action::Idle(idle) => self.check_idle(idle, schema).map(|()| None),
+            Action::CreateKeyspace(options) if has_keyspace && options.has_replication() => {
+                self.unless_conditional(self.exists(""))
+            }
             Action::CreateKeyspace(options) => {
                 let settings = options.settings(None, ring)?;
-                if has_keyspace {
-                    return self.unless_conditional(self.exists(""));
-                }
                 let warnings = options.warnings(&settings, ring);
                 Ok(Some(Resolved { command: Command::CreateKeyspace { name: keyspace, settings }, warnings }))
             }
@@ -60,7 +63,7 @@ impl Plan {
                 Ok(Some(Resolved { command: Command::AlterKeyspace { name: keyspace, settings }, warnings }))
             }
             Action::DropKeyspace => Ok(Some(Command::DropKeyspace { name: keyspace }.into())),
-            Action::CreateTable(name, table) => self.create_table(schema, name, table),
+            Action::CreateTable(name, table) => self.create_table(catalog, name, table),
             Action::AlterTable(name, alteration) => {
                 self.alter_table(schema, name, |table| self.table_change(schema, table, alteration))
             }
@@ -110,8 +113,14 @@ impl Plan {
         }
     }
 
-    fn create_table(&self, schema: &Schema, name: &Name, table: &NewTable) -> Result<Option<Resolved>, Reason> {
-        if schema.resolve(self.keyspace.as_str(), name.as_str()).is_ok() {
+    fn create_table(
+        &self,
+        Catalog { schema, ring }: &Catalog,
+        name: &Name,
+        table: &NewTable,
+    ) -> Result<Option<Resolved>, Reason> {
+        let is_view = || self.is_conditional && schema.views_of(self.keyspace.as_str()).contains_key(name);
+        if schema.resolve(self.keyspace.as_str(), name.as_str()).is_ok() || is_view() {
             return self.unless_conditional(self.exists(name.as_str()));
         }
         let mut columns = NewColumns::default();
@@ -125,6 +134,13 @@ impl Plan {
             match kind {
                 ColumnKind::Static => columns.statics.push(self.column(schema, column)?),
                 ColumnKind::Regular => columns.regular.push(self.column(schema, column)?),
+            }
+        }
+        if table.is_compact {
+            compact::check_columns(&columns)?;
+            // A node of an earlier release would write the markers that keep rows without values.
+            if !ring.weighs_roles() {
+                return Err(impossible(ChangeError::FeatureNotFinalized { feature: "tables with COMPACT STORAGE" }));
             }
         }
         let (keyspace, name, options) =
@@ -147,6 +163,7 @@ impl Plan {
             return self.unless_conditional(self.no_table(schema, name.as_str()));
         };
         let Some(change) = change(&table)? else { return Ok(None) };
+        compact::check_change(&table, &change)?;
         schema.alter_table(&self.keyspace, name, &change, ANY_TIME).map_err(impossible)?;
         Ok(Some(
             Command::AlterTable { keyspace: self.keyspace.clone(), name: name.clone(), change, masks: Vec::new() }
@@ -171,7 +188,10 @@ impl Plan {
         };
         Ok(match alteration {
             Alteration::Mask { if_exists, column } => is_present(column, *if_exists).map(|_| None)?,
-            Alteration::Options(options) => Some(TableChange::Options(options.clone())),
+            Alteration::Options(options, Some(extensions)) if compact::is_compact(table) => {
+                Some(TableChange::Options(compact::marked(options, extensions)?))
+            }
+            Alteration::Options(options, _) => Some(TableChange::Options(options.clone())),
             Alteration::Add { if_not_exists, columns } => {
                 let mut named = std::collections::BTreeSet::new();
                 let new = columns

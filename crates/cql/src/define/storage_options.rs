@@ -1,6 +1,7 @@
 //! The options `compaction` and `compression`: Cassandra's classes as settings of Kula's storage, and back.
 
 use super::{
+    compact::EXTENSION_COMPACT,
     excerpt,
     option_warnings::refused_entries,
     options::{Entries, map_literal},
@@ -138,6 +139,9 @@ pub fn shown_option(table: &Table, option: &CqlOption) -> Option<String> {
         }
         "compression" if !compression(map_entries(option, given)).is_ok_and(has_compression) => {
             compression(compression_of(settings.compression)).ok()?.entries
+        }
+        "extensions" if given.contains(EXTENSION_COMPACT) => {
+            map_entries(option, given).into_iter().filter(|(key, _)| key != EXTENSION_COMPACT).collect()
         }
         _ => return Some(given.to_owned()),
     };

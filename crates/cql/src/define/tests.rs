@@ -45,7 +45,7 @@ impl Model {
     }
 
     fn run(&mut self, plan: &Plan) -> Result<Outcome, Failure> {
-        let Some(resolved) = plan.resolve(&self.catalog())? else { return Ok(Outcome::default()) };
+        let Some(resolved) = plan.resolve(&self.catalog())? else { return Ok(plan.unchanged()) };
         self.apply(resolved.command);
         plan.outcome(Ok(()), resolved.warnings, &self.catalog())
     }
@@ -169,4 +169,25 @@ fn events_of_many_changes_come_in_the_order_of_use() {
     let without_replication = Catalog { ring: empty.ring.clone(), ..full.clone() };
     assert_eq!(changes(&empty, &without_replication), []);
     assert_eq!(shown(&changes(&without_replication, &full)), created);
+}
+
+#[test]
+fn a_statement_that_changes_nothing_needs_its_permission_and_creates_nothing() {
+    use kula_access::{Permission::*, Resource};
+    let mut model = Model::after(&[SHOP, "CREATE TABLE t (k int PRIMARY KEY, v int)", "CREATE INDEX i ON t (v)"]);
+    let definitions = Definitions::of(&model.cluster.schema);
+    let table = |keyspace: &str, table: &str| Resource::Table { keyspace: keyspace.into(), table: table.into() };
+    for (text, permission, resource) in [
+        ("ALTER KEYSPACE system_auth WITH durable_writes = true", Alter, Resource::Keyspace("system_auth".into())),
+        ("CREATE KEYSPACE system_auth WITH durable_writes = true", Create, Resource::AllKeyspaces),
+        ("TRUNCATE system_traces.events", Modify, table("system_traces", "events")),
+        ("TRUNCATE system.size_estimates", Modify, table("system", "size_estimates")),
+        ("CREATE TABLE IF NOT EXISTS t (k 'Own' PRIMARY KEY)", Create, Resource::Keyspace("shop".into())),
+        ("CREATE INDEX IF NOT EXISTS i ON t (k, v)", Alter, table("shop", "t")),
+    ] {
+        let scope = Scope { definitions: &definitions, keyspace: Some("shop") };
+        let plan = prepare(&parse(text).unwrap().statement, scope).unwrap().unwrap();
+        assert_eq!((plan.is_void(), plan.permission(), plan.resource()), (false, permission, resource), "{text}");
+        assert_eq!(model.run(&plan).unwrap().change, None, "{text}");
+    }
 }

@@ -3,8 +3,8 @@
 use super::{KeyspaceText, Kind, TableText, TypeText};
 use crate::{
     define::{
-        EXTENSION_AUDIT, EXTENSION_TIMESTAMPS, EXTENSION_WINDOW, compression, described_replication, map_entries,
-        portable_compaction, problems, refused_entries, shown_option,
+        EXTENSION_AUDIT, EXTENSION_TIMESTAMPS, EXTENSION_WINDOW, compression, described_replication, is_compact,
+        map_entries, portable_compaction, problems, refused_entries, shown_option,
     },
     definitions::{self, ColumnLocation},
     syntax::{
@@ -96,7 +96,8 @@ impl Element<'_> {
                 let table = definitions::Table::stored(self.keyspace, self.name, stored);
                 let id = option("id", constant(ConstantKind::Uuid, Uuid::from_bytes(stored.identity().0)));
                 let options = with_internals.then_some(id).into_iter().chain(table_options(stored)).collect();
-                let create = CreateTable { options, ..stored_table(qualified, &table) };
+                let create =
+                    CreateTable { options, compact_storage: is_compact(stored), ..stored_table(qualified, &table) };
                 if with_internals { with_dropped_columns(&create, stored) } else { TableText(&create).to_string() }
             }
             Definition::Index(on, table, definition) => index(qualified, on, table, definition),
@@ -259,7 +260,7 @@ pub(crate) fn table_like<'a>(
     table: &'a definitions::Table,
     stored: &Table,
 ) -> CreateTable<'a> {
-    CreateTable { options: table_options(stored), ..stored_table(name, table) }
+    CreateTable { options: table_options(stored), compact_storage: is_compact(stored), ..stored_table(name, table) }
 }
 
 fn system_table<'a>(qualified: QualifiedName<'a>, table: &'a SystemTable) -> CreateTable<'a> {
@@ -311,7 +312,11 @@ pub fn outline(table: &Table) -> kula_operator::CqlOutline {
         let (name, ty) = table.name_and_type(column)?;
         Some((name.as_str().to_owned(), mask(&definitions::ColumnMask::of(stored, ty)).to_string()))
     });
-    kula_operator::CqlOutline { cql_options: options.chain(with_own_field).collect(), masks: masks.collect() }
+    let compact = is_compact(table).then(|| ("compact_storage", "true".into()));
+    kula_operator::CqlOutline {
+        cql_options: options.chain(with_own_field).chain(compact).collect(),
+        masks: masks.collect(),
+    }
 }
 
 /// The options as Cassandra 5 takes them. One that it refuses has no effect in Kula, and is printed as its default.

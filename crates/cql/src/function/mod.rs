@@ -7,6 +7,7 @@ pub(crate) mod json;
 mod logarithm;
 mod mask;
 mod number;
+pub(crate) mod old_names;
 mod resolve;
 mod similarity;
 mod text;

@@ -20,7 +20,7 @@ impl Signature {
 }
 
 /// Names without the underscores that most of them may have: `toTimestamp` is `to_timestamp`.
-const NAMES: [&str; 40] = [
+const NAMES: [&str; 42] = [
     "now",
     "uuid",
     "currenttimeuuid",
@@ -32,6 +32,8 @@ const NAMES: [&str; 40] = [
     "todate",
     "totimestamp",
     "tounixtimestamp",
+    "dateof",
+    "unixtimestampof",
     "token",
     "abs",
     "exp",
@@ -170,6 +172,8 @@ fn of_one(name: &str, argument: Option<&Type>, wanted: Option<&Type>) -> Option<
         "totimestamp" if native == Some(Native::Text) => return Some(time(&[Date], Timestamp)),
         "totimestamp" => return Some(time(&[Timeuuid, Date], Timestamp)),
         "tounixtimestamp" => return Some(time(&[Timeuuid, Timestamp, Date], Bigint)),
+        "dateof" => return Some(time(&[Timeuuid], Timestamp)),
+        "unixtimestampof" => return Some(time(&[Timeuuid], Bigint)),
         "abs" => return number(Function::Absolute),
         "exp" => return number(Function::Exponential),
         "log" => return number(Function::Logarithm),

@@ -78,6 +78,7 @@ fn step(
         Modification::Delete(delete) => self::delete(&mut preparer, delete),
     };
     let Clauses { using, keys, action, guard } = clauses.map_err(|refusal| refusal.or_at(name.name.at))?;
+    let action = without_marker(table, &stored, action).map_err(|reason| Refusal::at(name.name.at, reason))?;
     if stored.has_entries() && (is_dated_by_batch || using.timestamp.is_some() || using.ttl.is_some()) {
         return Err(Refusal::at(name.name.at, merging::undated(&table.name)));
     }
@@ -102,6 +103,21 @@ fn step(
     let statics = action.assignments().iter().filter(|assignment| assignment.is_static).count();
     let reads_lists = action.assignments().iter().any(Assignment::needs_list);
     Ok(Step { table: Arc::clone(table), stored, keys, timestamp, ttl, action, guard, statics, reads_lists })
+}
+
+/// A row of a compact table exists only through its values, so an `INSERT` is an `UPDATE`. A table of keys alone needs the marker.
+fn without_marker(table: &Table, stored: &kula_schema::Table, action: Action) -> Result<Action, Reason> {
+    let value = table.columns.last().filter(|column| !column.location.is_key());
+    match (action, value) {
+        (Action::Insert(assignments), Some(value)) if crate::define::is_compact(stored) => match assignments.is_empty()
+        {
+            true => {
+                Err(Reason::rule(&*value.name, "needs a value: a table with COMPACT STORAGE has no rows without one"))
+            }
+            false => Ok(Action::Update(assignments)),
+        },
+        (action, _) => Ok(action),
+    }
 }
 
 /// Refuses statements that have no meaning for values that merge.

@@ -42,6 +42,8 @@ pub struct Statement {
     pub shown: OnceLock<Arc<str>>,
     /// More of that text, once an execution was audited.
     pub audited: OnceLock<Box<str>>,
+    /// The warning of each execution, if the statement calls a function that Cassandra 5 has removed.
+    pub warning: Option<&'static str>,
     /// The id of format 6, where it may differ from `id_by_columns`.
     id_by_types: Option<StatementId>,
 }
@@ -74,13 +76,14 @@ impl Statement {
         let keyspace = keyspace.filter(|_| depends_on_keyspace(&parsed.statement)).cloned();
         let scope = Scope { definitions: &names.definitions, keyspace: keyspace.as_deref() };
         let plan = plan(&parsed, scope).map_err(|refusal| failure::of_refusal(&refusal, &text))?;
+        let warning = crate::function::old_names::warning(&parsed.statement);
         drop(parsed);
         let text =
             if let Plan::Roles(roles::Plan::Change { change, .. }) = &plan { change.to_string().into() } else { text };
         let (generation, shown) = (names.generation, OnceLock::new());
         let (highest_audit, audited) = (names.schema.highest_audit(), OnceLock::new());
         let mut statement =
-            Statement { text, keyspace, plan, generation, highest_audit, shown, audited, id_by_types: None };
+            Statement { text, keyspace, plan, generation, highest_audit, shown, audited, warning, id_by_types: None };
         let has_user_type = |ty: &Type| !matches!(ty, Type::Native(_)) && !ty.user_types().is_empty();
         if statement.markers().iter().any(|marker| has_user_type(&marker.ty)) && names.schema.eras().is_some() {
             statement.id_by_types = Some(statement.hash(|ty| as_created(ty, &names.schema)));

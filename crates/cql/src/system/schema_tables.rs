@@ -10,7 +10,7 @@ use super::{
     view::ClusterView,
 };
 use crate::{
-    define::{shown_option, shown_replication},
+    define::{is_compact, shown_option, shown_replication},
     definitions::ColumnMask,
 };
 use bytes::Bytes;
@@ -209,10 +209,16 @@ impl ClusterView<'_> {
 
 fn table_row(keyspace: &str, name: &str, table: &Table) -> SystemRow {
     let has_counters = table.columns.iter().any(|column| column.ty.is_counter());
+    let (is_compact, clustering) = (is_compact(table), table.clustering.len());
+    let flags = [
+        ("compound", !is_compact || clustering > 1),
+        ("counter", has_counters),
+        ("dense", is_compact && clustering > 0),
+    ];
     let row = RowBuilder::new(SCHEMA, "tables")
         .text("keyspace_name", keyspace)
         .text("table_name", name)
-        .texts("flags", ["compound"].into_iter().chain(has_counters.then_some("counter")));
+        .texts("flags", flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)));
     with_options(row, table)
 }
 
@@ -254,7 +260,35 @@ fn shown_columns(table: &Table) -> BTreeMap<String, ShownColumn> {
         let column_shown = ShownColumn { kind, position: -1, order: "none", ty: column.ty.to_string() };
         shown.insert(name.as_str().to_owned(), column_shown);
     }
+    if is_compact(table) {
+        add_hidden_columns(table, &mut shown);
+    }
     shown
+}
+
+/// Cassandra gives every compact table a clustering column and one regular column, and drivers count on that. Statements
+/// cannot name those that it adds, and the columns of a table without clustering are static beside them.
+fn add_hidden_columns(table: &Table, shown: &mut BTreeMap<String, ShownColumn>) {
+    let add = |shown: &mut BTreeMap<String, ShownColumn>, stem: &str, first: &str, column| {
+        let mut names =
+            [first.to_owned()].into_iter().chain((1..=shown.len() + 1).map(|number| format!("{stem}{number}")));
+        let name = names.find(|name| !shown.contains_key(name));
+        shown.extend(name.map(|name| (name, column)));
+    };
+    let value = |ty: &str| ShownColumn { kind: "regular", position: -1, order: "none", ty: ty.into() };
+    if table.clustering.is_empty() {
+        shown.values_mut().filter(|column| column.kind == "regular").for_each(|column| column.kind = "static");
+        let has_counters = table.columns.iter().any(|column| column.ty.is_counter());
+        add(
+            shown,
+            "column",
+            "column1",
+            ShownColumn { kind: "clustering", position: 0, order: "asc", ty: "text".into() },
+        );
+        add(shown, "value", "value", value(if has_counters { "counter" } else { "blob" }));
+    } else if table.shown_columns().is_empty() {
+        add(shown, "value", "value", value("empty"));
+    }
 }
 
 fn column_row(schema: &str, keyspace: &str, table: &str, name: &str, column: &ShownColumn) -> SystemRow {

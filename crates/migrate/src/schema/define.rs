@@ -34,17 +34,20 @@ impl Keyspace {
             target.define(&create_type(ty)).await?;
         }
         for table in self.tables.iter().filter(|table| !exists(table)) {
-            if let Err(MigrateError::Refused { why, .. }) =
-                refusal(target.define(&table.create(&[OPTIONS, STORAGE_OPTIONS].concat())).await)?
-            {
-                if let Err(error) = refusal(target.define(&table.create(&OPTIONS)).await)? {
-                    return Err(MigrateError::unfit(format!(
-                        "table {} cannot be created, and --table takes others: {error}",
-                        table.name
-                    )));
+            let mut created = table.create_in(migration, table.is_compact).await?;
+            if let Some(why) = created.as_ref().err().filter(|_| table.is_compact).map(ToString::to_string) {
+                created = table.create_in(migration, false).await?;
+                if created.is_ok() {
+                    observer
+                        .note(&format!("table {} is an ordinary table, without COMPACT STORAGE: {why}", table.name));
                 }
-                observer.note(&format!("table {} has the target's compaction and compression: {why}", table.name));
             }
+            created.map_err(|error| {
+                MigrateError::unfit(format!(
+                    "table {} cannot be created, and --table takes others: {error}",
+                    table.name
+                ))
+            })?;
         }
         // No row is copied before its columns are masked.
         let place = |mask: &'_ Value| [&mask["table_name"], &mask["column_name"]].map(Value::clone);
@@ -143,7 +146,23 @@ fn create_type(ty: &UserType) -> String {
 }
 
 impl Table {
-    fn create(&self, options: &[&str]) -> String {
+    /// Creates the table, if need be without the options of its files. The inner error is the target's refusal.
+    async fn create_in(
+        &self,
+        migration: &Migration<'_>,
+        is_compact: bool,
+    ) -> Result<Result<(), MigrateError>, MigrateError> {
+        let Migration { target, observer, .. } = migration;
+        let whole = refusal(target.define(&self.create(&[OPTIONS, STORAGE_OPTIONS].concat(), is_compact)).await)?;
+        let Err(MigrateError::Refused { why, .. }) = whole else { return Ok(whole) };
+        let plain = refusal(target.define(&self.create(&OPTIONS, is_compact)).await)?;
+        if plain.is_ok() {
+            observer.note(&format!("table {} has the target's compaction and compression: {why}", self.name));
+        }
+        Ok(plain)
+    }
+
+    fn create(&self, options: &[&str], is_compact: bool) -> String {
         let (shape, name) = (&self.shape, |column: &Column| Quoted(&column.name).to_string());
         let column = |it: &Column| format!("{} {}{}, ", name(it), it.ty, if it.is_static { " STATIC" } else { "" });
         let columns: String = shape.key.iter().chain(&shape.columns).map(column).collect();
@@ -158,7 +177,8 @@ impl Table {
             (!clustering.is_empty()).then(|| format!("CLUSTERING ORDER BY ({})", Vec::from_iter(orders).join(", ")));
         let given =
             options.iter().filter_map(|option| Some(format!("{option} = {}", literal_of(self.options.get(option)?))));
-        let with = Vec::from_iter(order.into_iter().chain(given)).join(" AND ");
+        let compact = is_compact.then(|| "COMPACT STORAGE".to_owned());
+        let with = Vec::from_iter(compact.into_iter().chain(order).chain(given)).join(" AND ");
         format!("CREATE TABLE IF NOT EXISTS {} ({columns}PRIMARY KEY ({key})) WITH {with}", shape.table)
     }
 }

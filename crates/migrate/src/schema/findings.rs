@@ -166,11 +166,9 @@ impl Table {
             only_key.collect(),
             "all columns are in the key, so CQL shows no TTL of any row; --row-ttl states one",
         );
-        if self.is_compact {
-            let what = "it has COMPACT STORAGE, and becomes the ordinary table that CQL shows; an INSERT needs the whole key there";
-            findings.push((Severity::Differs, format!("table {}: {what}", self.name)));
-        }
         if self.is_compact && shape.key.len() > shape.partition_columns + 1 {
+            let what = "it has COMPACT STORAGE, and an INSERT needs the whole key in Kula";
+            findings.push((Severity::Differs, format!("table {}: {what}", self.name)));
             let what =
                 "rows that lack their last clustering values, if it has any; the copy names them and exits with 1";
             findings.push((Severity::LeftOut, format!("table {}: {what}", self.name)));

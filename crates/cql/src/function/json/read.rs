@@ -75,6 +75,10 @@ fn value(ty: &Type, json: &RawValue, room: &mut Room) -> Result<Option<Vec<u8>>,
     let json = json.get();
     match json.as_bytes().first() {
         Some(b'n') => Ok(None),
+        // Cassandra stores an empty value, which it takes from no driver for these types, and which drivers read as null.
+        _ if json == r#""""# && matches!(ty, Type::Native(Native::Duration | Native::Smallint | Native::Tinyint)) => {
+            Ok(None)
+        }
         Some(b'"') => {
             of_string(ty, &serde_json::from_str::<String>(json).map_err(|error| error.to_string())?, room).map(Some)
         }
