@@ -28,6 +28,24 @@ impl Place {
         if self.is_with_data { "audit" } else { "" }
     }
 
+    pub(crate) fn name(&self, node: &str, number: u64) -> String {
+        format!("{}/{node}-{number:010}.jsonl", self.folder()).trim_start_matches('/').into()
+    }
+
+    /// The numbers of a node's files, newest first. Other nodes may share the folder.
+    pub(crate) fn numbers(&self, disk: &dyn Disk, node: &str) -> Result<Vec<u64>, DiskError> {
+        let number = |name: &String| {
+            let digits = name.strip_prefix(node)?.strip_prefix('-')?.strip_suffix(".jsonl")?;
+            digits.parse().ok().filter(|number| format!("{number:010}") == digits)
+        };
+        match disk.list(self.folder()) {
+            Err(DiskError::NotFound { operation, name }) if disk.exists(&name)? => {
+                Err(DiskError::NotADirectory { operation, name })
+            }
+            names => Ok(names?.iter().rev().filter_map(number).collect()),
+        }
+    }
+
     pub(crate) fn path(&self) -> PathBuf {
         self.root.join(self.folder()).components().collect()
     }
@@ -120,24 +138,6 @@ impl Files {
         self.unsynced.len()
     }
 
-    fn name(&self, number: u64) -> String {
-        format!("{}/{}-{number:010}.jsonl", self.place.folder(), self.node).trim_start_matches('/').into()
-    }
-
-    /// The numbers of this node's files, newest first. Other nodes may share the folder.
-    fn numbers(&self, disk: &dyn Disk) -> Result<Vec<u64>, DiskError> {
-        let number = |name: &String| {
-            let digits = name.strip_prefix(&*self.node)?.strip_prefix('-')?.strip_suffix(".jsonl")?;
-            digits.parse().ok().filter(|number| format!("{number:010}") == digits)
-        };
-        match disk.list(self.place.folder()) {
-            Err(DiskError::NotFound { operation, name }) if disk.exists(&name)? => {
-                Err(DiskError::NotADirectory { operation, name })
-            }
-            names => Ok(names?.iter().rev().filter_map(number).collect()),
-        }
-    }
-
     fn begin(&mut self) -> Result<Current, DiskError> {
         let (disk, mut total_bytes) = ((self.place.open)()?, self.total_bytes);
         if self.place.is_with_data {
@@ -148,9 +148,11 @@ impl Files {
             // An earlier attempt may have failed between the two.
             disk.sync_dir("")?;
         }
-        let (numbers, bytes_max) = (self.numbers(&*disk)?, total_bytes / limits::FILES);
+        let (numbers, bytes_max) = (self.place.numbers(&*disk, &self.node)?, total_bytes / limits::FILES);
         let mut bytes = bytes_max;
-        for (newer, name) in Vec::from_iter(numbers.iter().map(|number| self.name(*number))).into_iter().enumerate() {
+        for (newer, name) in
+            Vec::from_iter(numbers.iter().map(|number| self.place.name(&self.node, *number))).into_iter().enumerate()
+        {
             let Some(file) = unless_collected(disk.open(&name, Access::Read))? else { continue };
             bytes += file.len()?;
             // The newest file stays even if one write has made it larger than the total.
@@ -159,7 +161,7 @@ impl Files {
             }
         }
         let number = numbers.first().map_or(0, |newest| newest.saturating_add(1)).max(self.next_number);
-        let name = self.name(number);
+        let name = self.place.name(&self.node, number);
         let file = disk.create(&name)?;
         self.next_number = number.saturating_add(1);
         disk.sync_dir(self.place.folder())?;

@@ -1,9 +1,13 @@
 //! The lines that wait for the disk, and the rule for refusing further ones. Pure.
 
-use crate::limits;
+use crate::{
+    budget::{Budgets, Omitted},
+    limits,
+    outcome::{Outcome, OutcomeLine},
+};
 use kula_access::RoleName;
-use kula_types::Map;
-use std::{io::Write, net::IpAddr};
+use kula_types::{Map, Mono, Timestamp};
+use std::{io::Write, net::IpAddr, time::Duration};
 
 /// The treatment of a line while the queue is full or the files fail.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -16,6 +20,8 @@ pub(crate) enum Priority {
     Login,
     /// A superuser's change of an audit goes on too, and has room of its own.
     Change,
+    /// A refusal or a failure has happened already. Its line waits for files that fail, and is counted if it has no room.
+    Outcome,
 }
 
 #[derive(Default)]
@@ -30,6 +36,7 @@ pub(crate) struct Queue {
     pub failure: Option<String>,
     /// Whether the writer will come for the lines without being woken.
     pub is_served: bool,
+    pub budgets: Budgets,
 }
 
 impl Queue {
@@ -44,11 +51,13 @@ impl Queue {
         if *sum <= limits::LIGHT_BYTES_MAX / 4 { Priority::LightRequest } else { Priority::Request }
     }
 
-    /// Adds an object of JSON with the next number, or says why there is no room.
-    pub fn push(&mut self, object: &[u8], priority: Priority) -> Result<(), String> {
+    /// Adds an object of JSON and returns its number, or says why there is no room.
+    pub fn push(&mut self, object: &[u8], priority: Priority) -> Result<u64, String> {
         let room = match (priority, &self.failure) {
             (Priority::Change, _) => limits::QUEUE_BYTES_MAX + limits::LIGHT_BYTES_MAX + limits::CHANGES_BYTES_MAX,
-            (Priority::LightRequest, None) => limits::QUEUE_BYTES_MAX + limits::LIGHT_BYTES_MAX,
+            (Priority::LightRequest, None) | (Priority::Outcome, _) => {
+                limits::QUEUE_BYTES_MAX + limits::LIGHT_BYTES_MAX
+            }
             (Priority::Login, _) | (_, None) => limits::QUEUE_BYTES_MAX,
             (_, Some(failure)) => return Err(failure.clone()),
         };
@@ -61,7 +70,18 @@ impl Queue {
         assert!(written.is_ok(), "a Vec takes all bytes");
         self.lines.extend_from_slice(&object[1..]);
         self.lines.push(b'\n');
-        Ok(())
+        Ok(self.number)
+    }
+
+    /// Adds a line for each budget that has left lines out, and has had no such count for `pause`.
+    pub fn push_counts(&mut self, now: Mono, time: Timestamp, node: &str, pause: Duration) {
+        let mut budgets = std::mem::take(&mut self.budgets);
+        budgets.count(now, pause, |&Omitted { kind, ref subject, count, between }| {
+            let outcome = Outcome::Omitted { kind, count, between };
+            let line = OutcomeLine { time, node, subject, outcome, access: None, statement: None };
+            self.push(&line.encode(), Priority::Outcome).is_ok()
+        });
+        self.budgets = budgets;
     }
 
     /// Moves the lines into an empty buffer, whose memory the next ones get. Returns their count.

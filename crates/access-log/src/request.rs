@@ -58,7 +58,7 @@ impl Use {
         }
     }
 
-    fn word(self) -> &'static str {
+    pub(crate) fn word(self) -> &'static str {
         match self {
             Use::Read => "read",
             Use::Write => "write",
@@ -88,7 +88,7 @@ pub(crate) fn level_of(schema: &Schema, resource: Resource<&str>) -> Audit {
         Resource::Table { keyspace, table } => {
             schema.resolve(keyspace, table).map_or(Audit::None, |it| it.options.audit())
         }
-        Resource::Keyspace(keyspace) => {
+        Resource::Keyspace(keyspace) | Resource::AllTables(keyspace) => {
             schema.tables_of(keyspace).map(|(_, table)| table.options.audit()).max().unwrap_or_default()
         }
         Resource::AllRoles | Resource::Role(_) => Audit::None,
@@ -140,14 +140,18 @@ impl Line<'_> {
 }
 
 fn as_names<S: Serializer>(tables: &[Resource<&str>], to: S) -> Result<S::Ok, S::Error> {
-    let short = |name| start_of(name, limits::NAME_CHARS_MAX);
-    to.collect_seq(tables.iter().map(|resource| match reach(*resource) {
-        Resource::Table { keyspace, table } => [short(keyspace), ".", short(table)].concat(),
-        Resource::Keyspace(keyspace) => [short(keyspace), ".*"].concat(),
-        Resource::Everything | Resource::AllKeyspaces | Resource::AllRoles | Resource::Role(_) => "*".into(),
-    }))
+    to.collect_seq(tables.iter().map(|resource| name_of(*resource)))
 }
 
-fn start_of(text: &str, chars: usize) -> &str {
+pub(crate) fn name_of(resource: Resource<&str>) -> String {
+    let short = |name| start_of(name, limits::NAME_CHARS_MAX);
+    match reach(resource) {
+        Resource::Table { keyspace, table } => [short(keyspace), ".", short(table)].concat(),
+        Resource::Keyspace(keyspace) | Resource::AllTables(keyspace) => [short(keyspace), ".*"].concat(),
+        Resource::Everything | Resource::AllKeyspaces | Resource::AllRoles | Resource::Role(_) => "*".into(),
+    }
+}
+
+pub(crate) fn start_of(text: &str, chars: usize) -> &str {
     if text.len() <= chars { text } else { text.char_indices().nth(chars).map_or(text, |(end, _)| &text[..end]) }
 }

@@ -79,7 +79,7 @@ fn a_full_or_failing_queue_refuses_requests_and_takes_a_change_of_the_audit() {
     let (mut queue, line, change) = (Queue::default(), [b' '; 1_000], Priority::Change);
     queue.failure = Some("no space".into());
     assert_eq!(queue.push(&line, Priority::Request), Err("no space".into()));
-    assert_eq!((queue.push(&line, change), queue.push(&line, Priority::Login)), (Ok(()), Ok(())));
+    assert_eq!((queue.push(&line, change), queue.push(&line, Priority::Login)), (Ok(1), Ok(2)));
     queue.failure = None;
     let taken = std::iter::from_fn(|| queue.push(&line, Priority::Request).ok()).count();
     assert!((8_000..=limits::QUEUE_BYTES_MAX / 1_000).contains(&taken), "{taken}");

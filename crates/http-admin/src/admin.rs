@@ -181,7 +181,8 @@ fn record_audit(
     level: kula_access::Audit,
 ) -> Result<(), Problem> {
     let statement = || format!("{} {} audit={level}", request.method, request.path);
-    Ok(front.access_log.record(request.client(), access, &[table], statement).map(drop)?)
+    request.receipt.keep(front.access_log.record(request.client(), access, &[table], statement)?);
+    Ok(())
 }
 
 async fn check_creator(request: &Request<'_>) -> Result<(), Problem> {

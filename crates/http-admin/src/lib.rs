@@ -8,6 +8,7 @@
 mod actors;
 mod admin;
 mod archive;
+mod audit;
 mod backups;
 mod diagnostics;
 mod incidents;
@@ -102,6 +103,7 @@ async fn dispatch(front: &Front, route: Route<'_>, request: Request<'_>) -> Resu
         Route::ClusterClients => Ok(answer::json(&front.operator.cluster_clients().await)),
         Route::ClusterConfig if *method == Method::POST => incidents::change_settings(front, request).await,
         Route::ClusterConfig => Ok(answer::json(&*front.operator.cluster_settings().await)),
+        Route::ClusterAudit => audit::page(front, &request).await,
         Route::ClusterQueries => Ok(answer::json(&front.operator.cluster_queries().await)),
         Route::CancelQuery => incidents::cancel(front, request).await,
         Route::DisconnectClients => incidents::disconnect(front, request).await,

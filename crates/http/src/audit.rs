@@ -2,6 +2,7 @@
 
 use crate::{caller::Caller, front::Front, problem::Problem};
 use actix_web::{HttpRequest, HttpResponse};
+use kula_access_log::Receipt;
 use kula_operator::{Code, CommandDone, codes};
 use std::cell::OnceCell;
 
@@ -14,6 +15,7 @@ pub struct AuditRecord<'a> {
     trace: Option<&'a str>,
     /// Set once the client has logged in.
     pub caller: OnceCell<Caller>,
+    pub receipt: Receipt,
 }
 
 /// The text of a command that has succeeded, as an extension of its response. A node without roles has no `Caller` to keep it.
@@ -31,17 +33,21 @@ struct Outcome<'a> {
 
 impl<'a> AuditRecord<'a> {
     pub fn new(front: Option<&'a Front>, request: &'a HttpRequest, trace: Option<&'a str>) -> Self {
-        AuditRecord { front, request, trace, caller: OnceCell::new() }
+        AuditRecord { front, request, trace, caller: OnceCell::new(), receipt: Receipt::default() }
     }
 
     /// Does nothing after `refused`.
     pub fn answered(&mut self, response: &HttpResponse) {
+        self.receipt.succeeded();
         let status = response.status().as_u16();
         self.report(Outcome { status, code: None, role: None, response: Some(response), trace: self.trace });
     }
 
     /// `trace` is the id in the problem's document.
     pub fn refused(&mut self, problem: &Problem, trace: &str) {
+        if let Some(front) = self.front.filter(|_| problem.mark(&self.receipt)) {
+            crate::data_use::record_refusal(front, self.request, self.caller.get(), problem);
+        }
         let role = problem.facts.get("role").and_then(|role| role.as_str());
         self.report(Outcome {
             status: problem.status().as_u16(),

@@ -18,7 +18,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use kula_access::Permission;
-use kula_access_log::Use;
+use kula_access_log::{Applied, Use};
 use kula_actor::Reply;
 use kula_kv::{Change, Found, Read, Value, Write};
 use kula_operator::codes;
@@ -233,6 +233,9 @@ struct Run<'a> {
     trace: String,
     /// Bytes of values that still fit the response.
     budget: Cell<usize>,
+    /// The code of the first item that failed, or of the first whose outcome is unknown.
+    failure: Cell<Option<(&'static str, Applied)>>,
+    has_written: Cell<bool>,
 }
 
 pub(crate) async fn run(
@@ -262,9 +265,13 @@ pub(crate) async fn run(
     let _room = if reads { None } else { share.write(body.len(), front.clock(), deadline).await? };
     let budget = Cell::new(share.batch_answer_bytes());
     let trace = front.trace(head.trace);
-    let run = Run { front, table, admission: request.admission(front, deadline), trace, budget };
+    let (failure, has_written) = Default::default();
+    let run = Run { front, table, admission: request.admission(front, deadline), trace, budget, failure, has_written };
     let answers = items.into_iter().map(|item| run.one(item));
     let items = stream::iter(answers).buffered(limits::BATCH_IN_FLIGHT_MAX).collect().await;
+    if let Some((code, applied)) = run.failure.get() {
+        request.receipt.failed(Some(code), if run.has_written.get() { applied.max(Applied::Partly) } else { applied });
+    }
     Ok(answer::json(&BatchOutcome { items }))
 }
 
@@ -280,9 +287,15 @@ impl Run<'_> {
     async fn one(&self, item: Item<'_>) -> ItemOutcome {
         let outcome = match item.checked() {
             Ok(CheckedItem::Get { key, context, resolve_lww }) => self.get(key, context, resolve_lww).await,
-            Ok(CheckedItem::Write(write)) => self.write(*write).await,
+            Ok(CheckedItem::Write(write)) => self.write(*write).await.inspect(|_| self.has_written.set(true)),
             Err(refusal) => Err(refusal.into()),
         };
+        if let Err(problem) = &outcome
+            && !problem.is_answer()
+            && self.failure.get().is_none_or(|(_, applied)| applied < problem.audited_as())
+        {
+            self.failure.set(Some((problem.code.code, problem.audited_as())));
+        }
         outcome.unwrap_or_else(|problem: Problem| ItemOutcome {
             status: problem.status().as_u16(),
             problem: Some(problem.json(&self.trace)),

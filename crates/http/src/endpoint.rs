@@ -101,7 +101,7 @@ impl Endpoint {
         held: &HeldSlot,
         head: &Head<'_>,
         payload: &mut Payload,
-        caller: &OnceCell<Caller>,
+        record: &AuditRecord<'_>,
     ) -> Result<HttpResponse, Problem> {
         let route = Route::of(request.method(), request.uri().path());
         // A load balancer's probe may use any host name, because it learns nothing about the data.
@@ -122,8 +122,8 @@ impl Endpoint {
                 let (route, method) = (route?, request.method());
                 let need = Need::of(&route, method);
                 if let Some(access) = &front.access {
-                    authorize(access, request, need, caller).await?;
-                    let has_slot = if caller.get().is_some() { held.log_in() } else { admitted };
+                    authorize(access, request, need, &record.caller).await?;
+                    let has_slot = if record.caller.get().is_some() { held.log_in() } else { admitted };
                     if !is_spared {
                         has_slot?;
                     }
@@ -135,9 +135,9 @@ impl Endpoint {
                 let creates = *method == Method::PUT || matches!(route, Route::Tables { .. } | Route::Batch { .. });
                 let (path, share) = (request.uri().path(), held.share());
                 let address = request.peer_addr().map_or(Ipv4Addr::UNSPECIFIED.into(), |address| address.ip());
-                let request =
-                    Request { method, path, address, query, head, payload, share, caller: caller.get(), need };
-                if let DataUse::Of(access, tables) = DataUse::of(&route, method, head) {
+                let (caller, receipt) = (record.caller.get(), &record.receipt);
+                let request = Request { method, path, address, query, head, payload, share, caller, need, receipt };
+                if let DataUse::Of(access, tables) = DataUse::of(&route, method, head.preconditions.is_some()) {
                     request.record(front, access, &[tables])?;
                 }
                 let answer = if let Route::Key { table, key } = &route {
@@ -249,7 +249,7 @@ pub(crate) async fn serve(request: HttpRequest, mut payload: Payload, endpoint: 
     let head = head.map(|head| Head { trace, ..head });
     let mut record = AuditRecord::new(endpoint.front.get().map(Arc::as_ref), &request, trace);
     let response = match &head {
-        Ok(head) => endpoint.respond(&request, held, head, &mut payload, &record.caller).await,
+        Ok(head) => endpoint.respond(&request, held, head, &mut payload, &record).await,
         Err(refusal) => Err(refusal.clone().into()),
     };
     // The only write with a large response is a batch, some of whose items may be applied.

@@ -87,6 +87,7 @@ impl<'a> Need<'a> {
             | Route::ClusterSeries
             | Route::ClusterClients
             | Route::ClusterConfig
+            | Route::ClusterAudit
             | Route::ClusterQueries
             | Route::CancelQuery
             | Route::DisconnectClients

@@ -30,6 +30,8 @@ pub struct Request<'a> {
     pub caller: Option<&'a Caller>,
     /// The route's condition for that role.
     pub need: Need<'a>,
+    /// The request's line in the audit of data access.
+    pub receipt: &'a kula_access_log::Receipt,
 }
 
 impl<'a> Request<'a> {

@@ -138,6 +138,8 @@ pub enum Route<'a> {
     ClusterClients,
     /// The settings of all members, and their changes.
     ClusterConfig,
+    /// A page of any member's audit of data access.
+    ClusterAudit,
     /// The running CQL statements of all members.
     ClusterQueries,
     CancelQuery,
@@ -217,6 +219,7 @@ impl Route<'_> {
             | Route::Samples
             | Route::ClusterSeries
             | Route::ClusterClients
+            | Route::ClusterAudit
             | Route::ClusterQueries
             | Route::Diagnostics
             | Route::Usage
@@ -362,6 +365,7 @@ fn path_of(path: &str) -> Option<Route<'_>> {
         "/v1/cluster/series" => Route::ClusterSeries,
         "/v1/cluster/clients" => Route::ClusterClients,
         "/v1/cluster/clients/disconnect" => Route::DisconnectClients,
+        "/v1/cluster/audit" => Route::ClusterAudit,
         "/v1/cluster/config" => Route::ClusterConfig,
         "/v1/cluster/queries" => Route::ClusterQueries,
         "/v1/cluster/queries/cancel" => Route::CancelQuery,

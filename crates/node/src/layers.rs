@@ -221,6 +221,7 @@ pub struct CqlParts {
     /// The open port, and its number.
     pub listener: Box<dyn Listener>,
     pub port: u16,
+    pub tls: kula_cql::connection::TlsMode,
     pub bounds: Bounds,
 }
 
@@ -772,19 +773,21 @@ pub fn access_log(
     control: &Control,
     node: Arc<str>,
     place: Option<kula_access_log::Place>,
-    total_bytes: u64,
+    config: &crate::config::AuditSection,
 ) -> AccessLog {
     let spawn = kula_access_log::Spawn {
         node,
         place: place.unwrap_or_else(|| kula_access_log::Place::with_data(base.disk.clone())),
-        total_bytes,
+        total_bytes: config.total,
+        stdout: config.stdout,
         schema: control.schema.clone(),
         gossip: gossip.clone(),
         clock: base.clock.clone(),
         log: base.log_of("access-log"),
     };
-    let (access_log, child) = kula_access_log::spawn(spawn, base.threads.start_for_disk(c"access-log"), &base.registry);
-    base.add([child]);
+    let threads = [c"access-log", c"audit-reader"].map(|name| base.threads.start_for_disk(name));
+    let (access_log, children) = kula_access_log::spawn(spawn, threads, &base.registry);
+    base.add(children);
     access_log
 }
 
@@ -852,7 +855,7 @@ pub fn cql(
     control: &Control,
     parts: CqlParts,
 ) -> Result<(), EntropyError> {
-    let CqlParts { me, coordinators, crdts, paxos, operator, access, access_log, listener, port, bounds } = parts;
+    let CqlParts { me, coordinators, crdts, paxos, operator, access, access_log, listener, port, tls, bounds } = parts;
     let parts = kula_cql::service::Parts {
         me,
         coordinators,
@@ -869,7 +872,7 @@ pub fn cql(
         log: base.log_of("cql"),
     };
     let threads = base.threads.for_requests().to_vec();
-    let spawn = kula_cql::service::Spawn { parts, listener, port, tls: base.tls.clone(), bounds, threads };
+    let spawn = kula_cql::service::Spawn { parts, listener, port, tls: tls.of(base.tls.clone()), bounds, threads };
     let (kula_cql::service::Handles { cluster, clients, queries }, children) =
         kula_cql::service::spawn(spawn, &base.registry)?;
     kula_operator::watch_clients(&operator, clients);

@@ -165,14 +165,9 @@ pub async fn assemble(
     let backups = backups(&mut base, config, &cluster, &replication, store, operator.clone());
     let feeds = feeds(&mut base, &cluster, &replication);
     feeds.report_to(&operator);
-    let access_log = layers::access_log(
-        &mut base,
-        &cluster.gossip,
-        control,
-        cluster.name.clone(),
-        options.audit.clone(),
-        config.audit.total,
-    );
+    let (name, place) = (cluster.name.clone(), options.audit.clone());
+    let access_log = layers::access_log(&mut base, &cluster.gossip, control, name, place, &config.audit);
+    kula_operator::watch_audit(&operator, access_log.clone());
     let services = Services { replication, operator, access, access_log };
     let cql_port = cql(&mut base, config, options.cql_connections, &cluster, &services).await?;
     let routes = extensions(&mut base, &cluster, &services, &config.actors.off);
@@ -425,6 +420,7 @@ async fn cql(
         operator: services.operator.clone(),
         listener,
         port: number,
+        tls: config.cql.tls,
         bounds: Bounds { all: connections, per_client },
     };
     layers::cql(base, &cluster.peers, &cluster.gossip, &cluster.control, parts).map_err(|_| RingError::Entropy)?;

@@ -5,6 +5,7 @@
 
 use crate::{
     Operator,
+    audit_pages::AskAudit,
     built_views::AskBuiltViews,
     diagnostics::AskDiagnostics,
     followers::AskFollowers,
@@ -134,6 +135,10 @@ impl OperatorActor {
         } else if inbound.read::<AskLoad>().is_ok() {
             let (operator, reply) = (self.operator.clone(), inbound.reply_of::<AskLoad>());
             ctx.spawn(async move { reply.send(gather::encoded(&operator.own_load().await)) }.into_actor(self));
+        } else if let Ok(AskAudit(search)) = inbound.read() {
+            // The mailboxes of the audit's actors bound the number of these futures.
+            let (operator, reply) = (self.operator.clone(), inbound.reply_of::<AskAudit>());
+            ctx.spawn(async move { reply.send(operator.own_audit_page(search).await) }.into_actor(self));
         } else if inbound.read::<AskDiagnostics>().is_ok() {
             let (operator, reply) = (self.operator.clone(), inbound.reply_of::<AskDiagnostics>());
             ctx.spawn(async move { reply.send(operator.own_diagnostics().await) }.into_actor(self));

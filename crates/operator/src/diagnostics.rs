@@ -45,7 +45,7 @@ impl Operator {
         })
     }
 
-    fn known_node(&self, word: &str) -> Result<NodeId, OperatorError> {
+    pub(crate) fn known_node(&self, word: &str) -> Result<NodeId, OperatorError> {
         let (ring, membership) = (self.parts().ring.load(), self.parts().gossip.membership().load());
         let mut known = ring.nodes.iter().map(|node| node.id).chain(membership.nodes.keys().copied());
         let found = known.find(|id| json!(id) == word || self.name_of(*id) == word);

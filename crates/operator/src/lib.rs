@@ -6,6 +6,7 @@
 
 mod actor;
 mod at_rest;
+mod audit_pages;
 mod availability;
 mod build_info;
 mod built_views;
@@ -61,6 +62,8 @@ mod view;
 pub mod views;
 
 pub use actor::OperatorActor;
+#[doc(hidden)]
+pub use audit_pages::watch_audit;
 pub use build_info::Build;
 #[doc(hidden)]
 pub use built_views::BuiltViews;

@@ -31,6 +31,10 @@ pub trait CqlClients: Send + Sync {
     fn count(&self) -> u64;
     /// One group for each connection.
     fn list(&self) -> Vec<ClientGroup>;
+    /// The connections that have sent a password without TLS.
+    fn plain_logins(&self) -> u64 {
+        0
+    }
 }
 
 type ListFeeds = Box<dyn Fn() -> Vec<FeedReport> + Send + Sync>;
@@ -49,6 +53,7 @@ pub(crate) struct Sources {
     pub settings: OnceLock<kula_settings::Settings>,
     /// The last comparison of the members' settings, and its start. The lock is held during the next one.
     pub compared_settings: tokio::sync::Mutex<Option<(kula_types::Mono, Arc<crate::ClusterSettings>)>>,
+    pub audit: OnceLock<kula_access_log::AccessLog>,
     pub build: OnceLock<crate::Build>,
     pub diagnostics: crate::diagnostics::Places,
     /// Held while the series of all members are gathered, so that many open pages do not multiply their memory.
@@ -66,6 +71,10 @@ impl Sources {
 
     pub fn cql_clients(&self) -> Vec<ClientGroup> {
         self.clients.get().map(|clients| clients.list()).unwrap_or_default()
+    }
+
+    pub fn plain_logins(&self) -> u64 {
+        self.clients.get().map_or(0, |clients| clients.plain_logins())
     }
 
     pub fn backup_ms(&self) -> Option<i64> {

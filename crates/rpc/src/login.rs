@@ -102,6 +102,12 @@ impl<'a> Caller<'a> {
         Ok(now)
     }
 
+    /// The role as it is now, even if it may not log in, or else as it was at the login.
+    pub fn last_known_role(&self) -> Option<Arc<Principal>> {
+        let (earlier, rights) = (self.principal.as_ref()?, self.front().access.as_ref()?.rights());
+        Some(rights.get(earlier.name().as_str()).unwrap_or(earlier).clone())
+    }
+
     /// Whether the role was dropped, may no longer log in, or has a new password.
     pub fn has_lost_login(&self) -> bool {
         let resumed = self.front().access.as_ref().map(|access| self.resume(access));

@@ -2,8 +2,8 @@
 
 use crate::{connection::Received, limits, login::Caller};
 use bytes::Bytes;
-use kula_access::{Permission, Principal, Resource};
-use kula_access_log::Use;
+use kula_access::{AccessError, Permission, Permit, Principal, Resource};
+use kula_access_log::{Attempt, Receipt, Use};
 use kula_actor::Reply;
 use kula_http::common::{self, Admission, Participation, Problem, Refusal, cost_of_values, end_turn};
 use kula_kv::{Change, Found, Read, ReadAnswer, Target, Write};
@@ -12,6 +12,7 @@ use kula_wire::{
     encode,
     verbs::client::{Answer, Operation, Request, Served, Value, WriteOptions},
 };
+use std::sync::Arc;
 
 /// A request with its encoded answer.
 pub struct Finished {
@@ -63,20 +64,61 @@ async fn authorized(
     received: Received<Request>,
 ) -> Result<Served, Problem> {
     let (front, Received { message: request, deadline_ms, body_bytes, .. }) = (caller.front(), received);
-    let table = Resource::Table { keyspace: &*request.keyspace, table: &*request.table };
-    let data_use = if permission == Permission::Select { Use::Read } else { Use::Write };
-    let record = |role| front.access_log.record(caller.client(role), data_use, &[table], || name);
+    let receipt = Receipt::default();
+    let login = match admit(caller, permission, name, &request, body_bytes, &receipt) {
+        Ok(login) => login,
+        Err(error) => return Err(refused(caller, permission, name, &request, error)),
+    };
+    let outcome = carry_out(caller, login.as_ref().map(|(principal, _)| &**principal), request, deadline_ms).await;
+    match &outcome {
+        Ok(served) => {
+            receipt.succeeded();
+            if let (Some(access), Some((_, permit))) = (&front.access, &login) {
+                access.charge(permit, || value_bytes(served));
+            }
+        }
+        Err(problem) => _ = problem.mark(&receipt),
+    }
+    outcome
+}
+
+/// Checks the role's limits and permission, and records the request. The result is None at a node without roles.
+#[inline]
+fn admit(
+    caller: &Caller<'_>,
+    permission: Permission,
+    name: &'static str,
+    request: &Request,
+    body_bytes: usize,
+    receipt: &Receipt,
+) -> Result<Option<(Arc<Principal>, Permit)>, AccessError> {
+    let (front, table) = (caller.front(), table_of(request));
+    let record = |role| front.access_log.record(caller.client(role), use_of(permission), &[table], || name);
     let Some(access) = &front.access else {
-        record(None)?;
-        return carry_out(caller, None, request, deadline_ms).await;
+        receipt.keep(record(None)?);
+        return Ok(None);
     };
     let principal = caller.resume(access)?;
     let permit = access.admit_from(&principal, caller.address, || body_bytes)?;
     access.decide_unmasked(&principal, permission, table)?;
-    record(Some(&principal))?;
-    let served = carry_out(caller, Some(&principal), request, deadline_ms).await?;
-    access.charge(&permit, || value_bytes(&served));
-    Ok(served)
+    receipt.keep(record(Some(&principal))?);
+    Ok(Some((principal, permit)))
+}
+
+#[cold]
+fn refused(caller: &Caller<'_>, permission: Permission, name: &str, request: &Request, error: AccessError) -> Problem {
+    let attempt = Attempt { access: Some(use_of(permission)), tables: &[table_of(request)], statement: name };
+    let role = caller.last_known_role();
+    caller.front().access_log.record_refusal(caller.client(role.as_deref()), &attempt, Some(error.code().code));
+    error.into()
+}
+
+fn table_of(request: &Request) -> Resource<&str> {
+    Resource::Table { keyspace: &request.keyspace, table: &request.table }
+}
+
+fn use_of(permission: Permission) -> Use {
+    if permission == Permission::Select { Use::Read } else { Use::Write }
 }
 
 async fn carry_out(

@@ -2,14 +2,16 @@
 
 use crate::{
     backup::{assert_nowhere, backup, files, store_in},
-    cluster::wait_for,
+    cluster::{Cluster, Sandboxes, wait_for},
     columns::cql,
     harness::{HANG, Node, Sandbox},
     restore_table::{kula, script},
     roles::set_password,
     tls::{Secure, fails_with, succeeds},
 };
-use kula_cql::protocol::BatchKind;
+use kula_access_log::limits::REFUSALS_AT_ONCE;
+use kula_cql::protocol::{BatchKind, Version};
+use kula_tls::{Credentials, Login};
 use serde_json::{Value, json};
 use std::{
     cell::Cell,
@@ -52,13 +54,30 @@ impl Reader {
     }
 }
 
-/// The kind of access and the tables of each line.
+/// The lines of accesses, without those of refusals and failures.
+fn accesses(lines: &[Value]) -> Vec<Value> {
+    lines.iter().filter(|line| line["attempt"].is_null()).cloned().collect()
+}
+
+/// The role, the kind, the attempt and the code of each line of a refusal or a failure.
+fn outcomes(lines: &[Value]) -> Vec<String> {
+    let of_line = |line: &Value| {
+        assert_eq!((&line["tables"], &line["statement"]), (&json!([]), &json!("")), "older queries count nothing");
+        let Value::Object(attempt) = &line["attempt"] else { unreachable!() };
+        let words = [&line["role"], &line["protocol"], &line["access"], &attempt["access"]].into_iter();
+        let words = words.chain(attempt["tables"].as_array().unwrap()).chain([&line["code"], &line["applied"]]);
+        Vec::from_iter(words.filter_map(Value::as_str)).join(" ")
+    };
+    lines.iter().filter(|line| line["attempt"].is_object()).map(of_line).collect()
+}
+
+/// The kind of access and the tables of each line of an access.
 fn summary(lines: &[Value]) -> String {
     let of_line = |line: &Value| {
         let words = [&line["access"]].into_iter().chain(line["tables"].as_array().unwrap());
         Vec::from_iter(words.map(|word| word.as_str().unwrap())).join(" ")
     };
-    Vec::from_iter(lines.iter().map(of_line)).join("; ")
+    Vec::from_iter(accesses(lines).iter().map(of_line)).join("; ")
 }
 
 /// The line of an operation of `/openapi.json`, and a body with which it gets that far.
@@ -295,7 +314,13 @@ fn a_role_is_audited_with_its_members_and_only_a_superuser_ends_an_audit() {
     let mut backs_up = as_ann(&format!("backup create --to {}", store_in(&cluster.0)), None);
     fails_with(backs_up.env("KULA_BACKUP_PASSPHRASE", "that of a refused role"), &["superuser"]);
     assert!(!cluster.0.directory.join("store").exists(), "a refused backup makes no store");
-    assert!(next().iter().all(|line| line["access"] == "login"));
+    let lines = next();
+    assert!(accesses(&lines).iter().all(|line| line["access"] == "login"));
+    let refused = outcomes(&lines);
+    assert!(
+        refused.len() >= 10 && refused.iter().all(|it| it.starts_with("ann ") && it.contains(" refused ")),
+        "{refused:?}"
+    );
 
     succeeds(&mut cluster.local("cluster kill n1"));
     succeeds(&mut cluster.local("cluster start n1"));
@@ -329,6 +354,7 @@ fn requests_are_refused_while_the_files_fail_and_the_audit_can_still_be_turned_o
     assert_eq!(node.put("/kv/kv/t/k", "v").status, 204);
     assert!(node.stop().success());
     assert_eq!(summary(&lines(&folder)), "audit kv.t; audit kv.t; write kv.t");
+    assert_eq!(outcomes(&lines(&folder)), ["http refused write kv.t K0360", "cql refused read kv.t K0360"]);
 }
 
 #[test]
@@ -401,7 +427,158 @@ fn under_overload_every_answered_request_has_its_line() {
     drop(fs::File::options().write(true).open(&pipe).unwrap());
     assert!(node.stop().success());
     fs::remove_file(pipe).unwrap();
-    let numbers = Vec::from_iter(lines(&folder).iter().map(|line| line["number"].as_u64().unwrap()));
-    let answered = answered.into_inner() as u64;
-    assert!(answered > 900 && numbers.into_iter().eq(2..answered + 2), "{answered}");
+    let (lines, answered) = (lines(&folder), answered.into_inner());
+    assert!(lines.iter().map(|line| line["number"].as_u64().unwrap()).eq(2..lines.len() as u64 + 2));
+    assert!(answered > 900 && accesses(&lines).len() == answered, "{answered}");
+    let count = |line: &Value| line["count"].as_u64().unwrap_or(u64::from(line["access"] == "refused"));
+    assert_eq!(lines.iter().map(count).sum::<u64>(), 4, "each refusal has a line, or is counted");
+}
+
+fn json_lines(text: &[u8]) -> Vec<Value> {
+    str::from_utf8(text).unwrap().lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
+#[test]
+fn a_refusal_has_its_line_whatever_another_role_sends() {
+    const PASSWORD: &str = "canary-password";
+    let cluster = Secure::up("access_log_refusals", 1);
+    let audit =
+        |filter: &str| json_lines(succeeds(&mut cluster.kula(&format!("audit --output json {filter}"))).as_bytes());
+    let as_clerk = |line: &str| {
+        let mut command = cluster.kula(&format!("--user clerk {line}"));
+        command.env("KULA_PASSWORD", PASSWORD);
+        command
+    };
+    for role in ["noisy", "clerk"] {
+        set_password(&cluster, &format!("create {role}"), PASSWORD);
+    }
+    succeeds(&mut cluster.kula("table create kv.cards --option audit=all"));
+    succeeds(&mut cluster.kula("table create kv.notes --option audit=writes"));
+    let [noisy, clerk] =
+        ["noisy", "clerk"].map(|role| crate::roles::cql(&cluster, Some((role, PASSWORD)), Version::V4).unwrap());
+    let flood = u64::from(REFUSALS_AT_ONCE) * 3;
+    (0..flood).for_each(|_| drop(noisy.query("SELECT * FROM kv.cards").unwrap_err()));
+
+    let insert = clerk.prepare("INSERT INTO kv.cards (key) VALUES (?)").unwrap();
+    for statement in
+        ["SELECT * FROM kv.notes WHERE key = 0xca", "SELECT canary FROM kv.cards", "SELECT * FROM kv.default"]
+    {
+        clerk.query(statement).unwrap_err();
+    }
+    clerk.batch(BatchKind::Logged, &[(&insert, &["0xca"])]).unwrap_err();
+    fails_with(&mut as_clerk("get -t kv.cards canary"), &["K0152"]);
+    let login = Login { user: "clerk".into(), password: PASSWORD.into() };
+    let credentials = Credentials::load(Some(&cluster.certs()), Some(login)).unwrap();
+    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
+        let options = kula_client::Options { credentials, ..Default::default() };
+        let client = kula_client::Client::with_options([cluster.url(1)], options).unwrap();
+        client.learn_ring("kv").await.unwrap();
+        client.table("kv.cards").unwrap().within(HANG).get(MARK).await.unwrap_err();
+    });
+    let refused = outcomes(&audit("--role clerk"));
+    assert!(refused[1].starts_with("clerk cql refused read kv.cards K1"), "{refused:?}");
+    let denied = [
+        "cql refused read kv.notes",
+        "cql refused write kv.cards",
+        "http refused read kv.cards",
+        "binary refused read kv.cards",
+    ];
+    assert_eq!([&refused[..1], &refused[2..]].concat(), denied.map(|it| format!("clerk {it} K0152")));
+
+    let count = |line: &Value| line["count"].as_u64().unwrap_or(1);
+    let of_noisy = || audit("--role noisy --table kv.cards");
+    wait_for("the count", HANG, || of_noisy().iter().map(count).sum::<u64>() == flood);
+    assert!((of_noisy().len() as u64) < flood, "some are only counted");
+
+    succeeds(&mut cluster.kula("grant MONITOR on everything to clerk"));
+    fails_with(&mut as_clerk("audit"), &["K0152", "DESCRIBE on all roles"]);
+    succeeds(&mut cluster.kula("grant DESCRIBE,SELECT on everything to clerk"));
+    assert!(
+        succeeds(&mut as_clerk("audit -t kv.notes --since 1h")).contains("K0152: SELECT * FROM kv.notes WHERE key = ?")
+    );
+
+    // The bytes of the next request are a debt of a minute.
+    succeeds(&mut cluster.kula("role alter clerk --bytes-per-second 1"));
+    clerk.query(&format!("SELECT * FROM kv.default /* {} */", "a".repeat(1_000))).unwrap();
+    clerk.execute(&insert, &["0xca"]).unwrap_err();
+    fails_with(&mut as_clerk("get -t kv.cards canary"), &["limit"]);
+    let limited = outcomes(&audit("--role clerk")).split_off(refused.len());
+    let code = kula_operator::codes::ROLE_LIMIT.code;
+    assert_eq!(
+        limited[..2],
+        ["cql refused write", "http refused read"].map(|it| format!("clerk {it} kv.cards {code}"))
+    );
+    assert_nowhere(&cluster.0.directory.join("kula-cluster/n1/data/audit"), MARK);
+}
+
+#[test]
+fn the_command_merges_all_nodes_marks_failures_and_names_a_node_that_is_down() {
+    let sandboxes = Sandboxes::new("access_log_gathered", 3);
+    let mut cluster = Cluster::start(&sandboxes);
+    succeeds(&mut kula(cluster.node(1), "table create kv.t --option audit=all"));
+    let clients = cluster.clients();
+    let (long, cql) = (
+        format!("SELECT key AS {} FROM kv.t WHERE key = 0x00", "a".repeat(8_000)),
+        sandboxes.cql(2, Default::default()),
+    );
+    for turn in 0..90 {
+        assert_eq!(clients[turn % 3].get("/kv/kv/t/canary").status, 404);
+        cql.query(&long).unwrap();
+    }
+    let audit = |filter: &str| {
+        let done =
+            clients[0].kula(&Vec::from_iter("audit --output json -t kv.t".split(' ').chain(filter.split_whitespace())));
+        (done.status.code().unwrap(), json_lines(&done.stdout), String::from_utf8(done.stderr).unwrap())
+    };
+    let (code, all, said) = audit("");
+    assert_eq!((code, all.len(), &*said), (0, 181, ""), "a key that is not there is no failure");
+    let nodes = all[1..].iter().map(|line| line["node"].as_str().unwrap());
+    assert!(nodes.eq(["n1", "n2", "n2", "n2", "n3", "n2"].into_iter().cycle().take(180)));
+    let time = |line: usize| all[line]["time"].as_str().unwrap();
+    assert_eq!(audit(&format!("--since {} --until {}", time(50), time(150))).1, all[50..150]);
+    assert_eq!((audit("--role ann").1.len(), audit("--until 1h").1.len(), audit("--since 1h --until 2h").0), (0, 0, 2));
+    assert_eq!(clients[0].get("/v1/cluster/audit?after=9-0-1-0").status, 400);
+
+    cluster.node(3).signal(rustix::process::Signal::STOP);
+    let put = || {
+        clients[0].ask("PUT", "/kv/kv/t/canary", &[("Kula-Consistency", "all"), ("Kula-Deadline-Ms", "300")], b"canary")
+    };
+    let timeout = put().problem();
+    cluster.kill(3);
+    cluster.wait_down(3);
+    let unavailable = put().problem();
+    let batch = br#"{"items":[{"op":"delete","key":"canary"},{"op":"put","key":"canary"}]}"#;
+    let invalid = clients[0].ask("POST", "/kv/kv/t:batch", &[], batch).json()["items"][1]["problem"]["code"].clone();
+    let mut cql = cql;
+    cql.options.consistency = kula_cql::protocol::Consistency::All;
+    cql.query("SELECT * FROM kv.t WHERE key = 0x00").unwrap_err();
+    let (code, new, said) = audit(&format!("--since {}", time(180)));
+    assert!(code == 3 && said.contains("lacks lines of n3: it is down"), "{code} {said}");
+    let expected = [
+        format!("http failed write kv.t {} unknown", timeout.1),
+        format!("http failed write kv.t {} no", unavailable.1),
+        format!("http failed write kv.t {} partly", invalid.as_str().unwrap()),
+        format!("cql failed read kv.t {} no", unavailable.1),
+    ];
+    assert_eq!(outcomes(&new), expected);
+    assert!(new[1..].chunks(2).all(|pair| pair[1]["of"] == pair[0]["number"]), "{new:?}");
+    assert_nowhere(&sandboxes.of(1).data().join("audit"), MARK);
+}
+
+#[test]
+fn standard_output_has_each_line_and_a_reader_that_blocks_stops_neither_requests_nor_the_node() {
+    let sandbox = Sandbox::new("access_log_stdout");
+    let (reader, writer) = std::io::pipe().unwrap();
+    let mut command = sandbox.command(&["--set", "audit.stdout=true"]);
+    command.stdout(writer);
+    let (node, folder) = (Node::from_command(&sandbox, command), sandbox.data().join("audit"));
+    let cql = cql(&node);
+    script(&cql, "CREATE TABLE kv.t (k int PRIMARY KEY) WITH audit = 'all'");
+    (0..40).for_each(|_| drop(cql.query(&format!("SELECT k AS {} FROM kv.t", "a".repeat(8_000))).unwrap()));
+    assert!(node.stop().success());
+    assert!(sandbox.log().contains("audit_stdout_lost"), "{}", sandbox.log());
+    let (stored, printed) = (lines(&folder), std::io::read_to_string(reader).unwrap());
+    let mut printed = json_lines(printed[..printed.rfind('\n').unwrap()].as_bytes());
+    printed.iter_mut().for_each(|line| assert_eq!(line.as_object_mut().unwrap().remove("type").unwrap(), "audit"));
+    assert!(stored.len() == 41 && printed.len() > 1 && stored.starts_with(&printed));
 }

@@ -41,7 +41,7 @@ use crate::{
 use bytes::Bytes;
 use bytestring::ByteString;
 use kula_access::{AccessError, Limit, Permission, Principal};
-use kula_access_log::{Client, Protocol};
+use kula_access_log::{Applied, Client, Protocol, Receipt};
 use kula_operator::codes;
 use kula_resources::Sender;
 use kula_types::{Mono, TableId, Timestamp, Token};
@@ -72,6 +72,7 @@ pub struct Request {
     pub(super) is_held_back: Cell<bool>,
     trace: Option<Box<Trace>>,
     warnings: RefCell<Vec<String>>,
+    receipt: Receipt,
 }
 
 impl Request {
@@ -89,6 +90,7 @@ impl Request {
             is_held_back: Cell::new(false),
             trace,
             warnings: RefCell::default(),
+            receipt: Receipt::default(),
         }
     }
 
@@ -104,6 +106,7 @@ impl Request {
                     let origin = Origin { role: Some(role), ..self.origin() };
                     origin.report(Some(error.code()), || "a request of a role that cannot log in any more".into());
                 }
+                self.record_error(operation, &caller::refused(&error));
                 if matches!(error, AccessError::Limited { .. }) {
                     Box::pin(self.connection.pace_refusal()).await;
                 }
@@ -120,8 +123,12 @@ impl Request {
         }
         let shared = self.shared();
         let mut response = match self.serve(operation).await {
-            Ok(result) => Response::from(result),
+            Ok(result) => {
+                self.receipt.succeeded();
+                Response::from(result)
+            }
             Err(error) => {
+                self.record_error(operation, &error);
                 shared.metrics.count_error(error.kind.code());
                 if self.is_held_back.get() {
                     Box::pin(self.connection.pace_refusal()).await;
@@ -140,6 +147,60 @@ impl Request {
             }
         }
         response
+    }
+
+    /// Marks the request's line in the audit, or records its refusal if it has none.
+    #[cold]
+    fn record_error(&self, operation: &Operation, error: &ErrorMessage) {
+        let (parts, applied) = (&self.shared().parts, data_use::applied_of(error));
+        // A driver answers `Unprepared` by itself, and sends the request again.
+        let is_refusal = applied == Applied::No && !matches!(error.kind, ErrorKind::Unprepared { .. });
+        if self.receipt.failed(data_use::code_of(error), applied) || !is_refusal {
+            return;
+        }
+        // A role that is at its limit, or may no longer log in, has no `Caller`.
+        let rights = parts.access.as_ref().map(|access| access.rights());
+        let role = self.connection.role.get().map(|earlier| {
+            &**rights.as_ref().and_then(|rights| rights.get(earlier.name().as_str())).unwrap_or(earlier)
+        });
+        if parts.access_log.watches(role) {
+            self.refused_statements(operation).record(&parts.access_log, Client { role, ..self.as_client() }, error);
+        }
+    }
+
+    /// The statements are looked up again, so that requests which succeed keep nothing for this case.
+    fn refused_statements(&self, operation: &Operation) -> data_use::Refused {
+        let prepared = |id: &Bytes| self.shared().prepared(&StatementId::try_from(&id[..]).ok()?).ok()?;
+        let in_use = self.keyspace.as_deref();
+        let mut refused = data_use::Refused::default();
+        match operation {
+            Operation::Query { text, parameters } => {
+                let keyspace = parameters.options.keyspace.as_ref();
+                match self.statement(text.clone(), keyspace) {
+                    Ok(statement) => refused.add(&statement),
+                    Err(_) => refused.add_text(text, keyspace.map(|own| &**own).or(in_use)),
+                }
+            }
+            Operation::Prepare { text, keyspace } => {
+                refused = data_use::Refused::named("PREPARE");
+                refused.add_text(text, keyspace.as_deref().or(in_use));
+            }
+            Operation::Execute { id, .. } => prepared(id).iter().for_each(|it| refused.add(&it.statement)),
+            Operation::Batch(batch) => {
+                refused = data_use::Refused::named("BATCH");
+                for run in batch.statements.chunk_by(|one, other| one.statement == other.statement) {
+                    match &run[0].statement {
+                        protocol::StatementId::Text(text) => {
+                            refused.add_text(text, batch.options.keyspace.as_deref().or(in_use))
+                        }
+                        protocol::StatementId::Prepared(id) => {
+                            prepared(id).iter().for_each(|it| refused.add(&it.statement))
+                        }
+                    }
+                }
+            }
+        }
+        refused
     }
 
     pub(super) fn shared(&self) -> &Shared {
@@ -178,7 +239,7 @@ impl Request {
         self.shared().check_serving()?;
         match operation {
             Operation::Query { text, parameters } => {
-                let statement = Arc::new(self.statement(std::mem::take(text), parameters.options.keyspace.as_ref())?);
+                let statement = Arc::new(self.statement(text.clone(), parameters.options.keyspace.as_ref())?);
                 self.run(&statement, statement.columns(), parameters).await
             }
             Operation::Prepare { text, keyspace } => self.prepare(text, keyspace.as_ref()),
@@ -264,7 +325,7 @@ impl Request {
             trace.begin(without_values.as_deref().unwrap_or(&statement.text), parameters.options.consistency);
         }
         self.authorize(&statement.plan)?;
-        data_use::record(&self.shared().parts.access_log, self.as_client(), statement)
+        data_use::record(&self.shared().parts.access_log, self.as_client(), statement, &self.receipt)
             .map_err(|it| self.refusal(&it))?;
         self.table.set(timing::table_of(statement));
         let timed = Timed::begin(self, &**statement, false);
@@ -399,7 +460,11 @@ impl Request {
             }
             roles::Plan::Change { change, is_conditional } => (change, *is_conditional),
         };
-        self.shared().parts.access_log.record_role_change(self.as_client(), change, &access.rights());
+        self.receipt.keep(self.shared().parts.access_log.record_role_change(
+            self.as_client(),
+            change,
+            &access.rights(),
+        ));
         let outcome = match change.check_connection(self.connection.role.get().unwrap_or(principal), principal) {
             Ok(()) => {
                 access.change(principal, change.clone(), self.client.ip(), kula_access::limits::AGREE_TIMEOUT).await
@@ -541,7 +606,7 @@ impl Request {
 
     /// A batch whose statements come one by one. All are checked before the first is written.
     async fn batch(&self, batch: &mut Batch) -> Result<QueryResult, ErrorMessage> {
-        let (statements, options) = (std::mem::take(&mut batch.statements), &batch.options);
+        let (statements, options) = (&batch.statements, &batch.options);
         let kind = match batch.kind {
             BatchKind::Logged => WriteKind::Batch,
             BatchKind::Unlogged => WriteKind::UnloggedBatch,
@@ -568,7 +633,7 @@ impl Request {
             runs.push((statement, run));
         }
         let distinct = runs.iter().map(|(statement, _)| &**statement);
-        data_use::record_batch(&self.shared().parts.access_log, self.as_client(), distinct)
+        data_use::record_batch(&self.shared().parts.access_log, self.as_client(), distinct, &self.receipt)
             .map_err(|it| self.refusal(&it))?;
         let cluster = self.within(cluster, timeout);
         self.table.set(runs.first().and_then(|(first, _)| timing::table_of(first)));
@@ -594,7 +659,7 @@ impl Request {
         }
         // The values are released while they are in the processor's cache.
         drop((bound, runs));
-        drop(statements);
+        batch.statements = Vec::new();
         let writes = write::finish(&cluster, writes);
         cluster.guard_writes(&writes, moment.now)?;
         self.warnings.borrow_mut().extend(client_clock::watch(cluster, self.client.ip(), moment.now, &writes));

@@ -171,7 +171,7 @@ pub struct KeyChanges {
 }
 
 /// A time with its zone. Without one, the operator and the cluster could mean different hours.
-fn time(text: &str) -> Result<Timestamp, String> {
+pub(super) fn time(text: &str) -> Result<Timestamp, String> {
     const FORMS: &str = "'2027-01-04 14:02:59+01:00' or 2027-01-04T13:02:59.250Z";
     let parsed =
         text.trim().parse::<jiff::Timestamp>().ok().and_then(|time| Timestamp::from_micros(time.as_microsecond()).ok());

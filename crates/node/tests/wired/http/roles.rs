@@ -98,7 +98,11 @@ fn every_route_needs_its_permission_and_no_other_one_helps() {
             ask(&node, "root", "POST", "/v1/keyspaces/shop/tables", r#"{"name":"orders"}"#);
             ask(&node, "root", "POST", "/v1/roles", r#"{"name":"staff"}"#);
             let (need, body) = expected(method, template);
+            // This route needs a second permission, which the processes' test of the audit takes away.
+            let second = (template == "/v1/cluster/audit").then_some(("DESCRIBE", "all roles"));
+            second.inspect(|(permission, on)| set(&node, "grant", permission, on));
             try_operation(&node, method, &path, body, need);
+            second.inspect(|(permission, on)| set(&node, "revoke", permission, on));
             tried += 1;
         }
     }

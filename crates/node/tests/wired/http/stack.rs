@@ -292,7 +292,7 @@ async fn wire(disk: Arc<dyn Disk>, wiring: Wiring) -> Wired {
             log: log.clone(),
             routes,
             access: access.clone(),
-            access_log: layers::access_log(&mut base, &gossip, &control, "n1".into(), None, 1 << 20),
+            access_log: layers::access_log(&mut base, &gossip, &control, "n1".into(), None, &Default::default()),
             cql_port: None,
         });
     }
