@@ -11,11 +11,12 @@ use crate::{Operator, limits, views::Status};
 use futures::future::{OptionFuture, join};
 use kula_actor::Reply;
 use kula_clock::Clock;
+use kula_gossip::{PeerView, State};
 use kula_placement::Ring;
 use kula_repair::{GetHolds, GetLag, SealAge, Watch};
 use kula_schema::Table;
 use kula_transport::TransportError;
-use kula_types::{NodeId, TableId, Token};
+use kula_types::{Mono, NodeId, TableId, Token};
 use kula_wire::verbs::{
     repair::Lag,
     round::{Held, Holds},
@@ -75,6 +76,25 @@ pub(crate) struct Seals {
     pub holds: Option<Holds>,
     /// The members whose comparison is late. They are asked only if rounds are behind, and from cluster format 6 on.
     pub lags: Vec<(NodeId, Lag)>,
+    /// This node, and those that it has heard of since its start. The leader's report may be older than these.
+    pub sights: BTreeMap<NodeId, Sight>,
+}
+
+/// A member as the table of a status shows it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Sight {
+    pub is_heard: bool,
+    /// The time for which that has been so, at least.
+    pub lasts: Duration,
+}
+
+impl Sight {
+    fn of(view: &PeerView, now: Mono) -> Sight {
+        let is_heard = crate::view::health(view).is_heard();
+        // A suspicion of this node alone has no start, and `since` is that of the member's health.
+        let is_dated = is_heard == matches!(view.state, State::Up | State::Slow);
+        Sight { is_heard, lasts: if is_dated { now.since(view.since) } else { Duration::ZERO } }
+    }
 }
 
 impl Operator {
@@ -95,7 +115,10 @@ impl Operator {
             let keyspace = table.keyspace.to_string();
             holds.held.retain(|held| held.keyspaces.is_empty() || held.keyspaces.contains(&keyspace));
         }
-        let mut seals = Seals { ring, watch, age, holds, lags: lags.unwrap_or_default() };
+        let (membership, now) = (parts.gossip.membership().load(), parts.clock.mono());
+        let others = membership.nodes.iter().map(|(id, view)| (*id, Sight::of(view, now)));
+        let sights = others.chain([(parts.me, Sight { is_heard: true, lasts: watch.running })]).collect();
+        let mut seals = Seals { ring, watch, age, holds, lags: lags.unwrap_or_default(), sights };
         if !seals.age.is_overdue && seals.is_slow() {
             seals.lags = self.lags().await;
         }

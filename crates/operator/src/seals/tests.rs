@@ -33,8 +33,17 @@ fn seals(schema: &Schema, running: u32, cause: Option<Cause>) -> Seals {
         |cause| Held { member: id(3), cause, keyspaces: vec!["kv".into()], millionths: 500_000, sealed: Some(ago(30)) };
     let held = Vec::from_iter(cause.map(held));
     let holds = Holds { leader: id(1), interval_ms: Some(3_600_000), held, running_ms: None, last_ms: None };
-    Seals { age: watch.age_of(&ring, schema, schema.tables()), ring, watch, holds: Some(holds), lags: Vec::new() }
+    let age = watch.age_of(&ring, schema, schema.tables());
+    Seals { age, ring, watch, holds: Some(holds), lags: Vec::new(), sights: BTreeMap::new() }
 }
+
+/// The same after a long run, if this node has heard n3, or has not, for so many seconds.
+fn seeing(schema: &Schema, cause: Cause, is_heard: bool, seconds: u64) -> Seals {
+    let sights = [(id(3), Sight { is_heard, lasts: Duration::from_secs(seconds) })].into();
+    Seals { sights, ..seals(schema, 900, Some(cause)) }
+}
+
+const OF_ABSENCE: [Cause; 4] = [Cause::Step(Blocker::Unreachable), Cause::NoWord, Cause::BatchLog, Cause::NoMajority];
 
 #[track_caller]
 fn assert_warns(seals: &Seals, parts: &[&str]) {
@@ -103,4 +112,42 @@ fn no_round_is_announced_for_the_past() {
     let seals = seals(&Schema::first(), 1, None);
     let has_time = |hours| seals.wait_in_words(Some(Horizon { epoch: 1, date: ago(hours) })).contains("due at");
     assert_eq!([1, 3].map(has_time), [true, false]);
+}
+
+#[test]
+fn nothing_is_held_while_no_round_is_late() {
+    let passing = [Blocker::MayHaveLostData.into(), Blocker::ComparisonFailed { peer: id(2) }.into(), Cause::Moving];
+    for cause in OF_ABSENCE.into_iter().chain(passing) {
+        let on_time = sealed(&[(TokenSpan::ALL, 1)]);
+        let [started, stopped] = [true, false].map(|is_heard| seeing(&on_time, cause, is_heard, 1));
+        for seals in [seals(&Schema::first(), 0, Some(cause)), started, stopped] {
+            assert!(seals.warnings().is_empty() && seals.view().holders.is_empty(), "{:?}", seals.warnings());
+            assert!(seals.wait_in_words(None).starts_with("the round waits: n3"), "{cause:?}");
+        }
+    }
+}
+
+#[test]
+fn only_a_member_that_stays_away_is_to_be_removed() {
+    let (missed_one, overdue) = (sealed(&[(TokenSpan::ALL, 2), (HALF, 1)]), sealed(&[(TokenSpan::ALL, 30)]));
+    for (schema, cause) in [&missed_one, &overdue].into_iter().flat_map(|it| OF_ABSENCE.map(|cause| (it, cause))) {
+        for (is_heard, seconds) in [(true, 1), (true, 7_200), (false, 1), (false, 7_200)] {
+            let seals = seeing(schema, cause, is_heard, seconds);
+            let said = seals.warnings().concat() + &seals.wait_in_words(None);
+            let stays_away = !is_heard && seconds > 1 && cause != Cause::NoMajority;
+            assert_eq!(said.contains("plan remove") || said.contains("replace"), stays_away, "{said}");
+            assert!(!is_heard || !(said.contains("cannot be reached") || said.contains("start it")), "{said}");
+        }
+    }
+    let unreachable = |schema, is_heard, seconds| seeing(schema, Blocker::Unreachable.into(), is_heard, seconds);
+    assert!(unreachable(&missed_one, false, 1).warnings().is_empty());
+    assert_warns(&unreachable(&overdue, false, 1), &["n3 cannot be reached; start it", "K0220"]);
+    assert_warns(&unreachable(&overdue, true, 1), &["n3 was away", "K0221"]);
+    assert_warns(&unreachable(&overdue, true, 7_200), &["n3 is up, but n1", "K0220"]);
+}
+
+#[test]
+fn a_lasting_gap_in_the_batch_log_is_named_although_seals_go_on() {
+    let seals = seeing(&sealed(&[(TokenSpan::ALL, 1)]), Cause::BatchLog, false, 7_200);
+    assert_warns(&seals, &["batch log", "kula plan replace n3", "K0220"]);
 }

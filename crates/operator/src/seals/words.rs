@@ -1,6 +1,6 @@
 //! The view of the seals, the warnings of a status, and what a tombstone waits for. Pure.
 
-use super::{Holder, SealView, Seals};
+use super::{Holder, SealView, Seals, Sight};
 use crate::{codes, limits, survey::listed};
 use kula_repair::{
     describe_hold, is_routine,
@@ -8,7 +8,7 @@ use kula_repair::{
     percent,
 };
 use kula_types::{
-    Horizon,
+    Horizon, NodeId,
     span::{in_words, millis, text},
 };
 use kula_wire::verbs::{
@@ -20,10 +20,12 @@ use std::time::Duration;
 
 /// Holders that get a warning each. A rack that is down has dozens.
 const HOLDERS_NAMED_MAX: usize = 3;
+/// Time in which a member that has stopped or started may be in the middle of a restart, unless rounds are more frequent.
+const RESTART_TAKES_MAX: Duration = Duration::from_secs(900);
 
 impl Seals {
     pub fn view(&self) -> SealView {
-        let holders = self.held().filter(|held| self.age.is_overdue || !is_routine(held.cause));
+        let holders = self.held().filter(|held| self.age.is_overdue || self.is_lasting(held));
         SealView {
             age_ms: self.watch.interval.map(|_| millis(self.age.oldest)),
             held: self.age.held.iter().map(|(keyspace, share)| (keyspace.to_string(), *share)).collect(),
@@ -38,9 +40,7 @@ impl Seals {
     }
 
     pub fn warnings(&self) -> Vec<String> {
-        // A transfer is no fault, so it is named only once some range has missed a round.
-        let is_harmless = |cause| is_routine(cause) || (cause == Cause::Moving && self.age.held.is_empty());
-        let mut lasting = Vec::from_iter(self.held().filter(|held| !is_harmless(held.cause)));
+        let mut lasting = Vec::from_iter(self.held().filter(|held| self.is_lasting(held)));
         // The largest holder of each cause comes first, so that the members of a rack hide no other cause.
         lasting.sort_by_cached_key(|held| self.held().find(|first| first.cause == held.cause) != Some(*held));
         let mut held = Vec::from_iter(lasting.iter().take(HOLDERS_NAMED_MAX).map(|held| self.warning(held)));
@@ -61,7 +61,7 @@ impl Seals {
 
     /// The reason why an unsealed tombstone waits. `sealed` is the seal at its token.
     pub fn wait_in_words(&self, sealed: Option<Horizon>) -> String {
-        if let Some(held) = self.held().find(|held| !is_routine(held.cause)) {
+        if let Some(held) = self.held().find(|held| self.is_lasting(held)) {
             return format!("the range is held: {}", self.why(held));
         }
         let Some((holds, interval_ms)) = self.holds.as_ref().and_then(|it| Some((it, it.interval_ms?))) else {
@@ -89,6 +89,30 @@ impl Seals {
         self.holds.iter().filter(|holds| holds.interval_ms.is_some()).flat_map(|holds| &holds.held)
     }
 
+    /// Whether a hold has cost a round. The leader also reports what stood in the way of its last attempt only, as it does
+    /// at each start or stop of a member.
+    fn is_lasting(&self, held: &Held) -> bool {
+        let (sight, is_late) = (self.sight(held.member), self.age.is_overdue || !self.age.held.is_empty());
+        match held.cause {
+            Cause::Step(Blocker::Unreachable) | Cause::NoWord => {
+                is_late && (self.is_settled(sight) || (self.age.is_overdue && !sight.is_heard))
+            }
+            // Seals go on meanwhile, so their age does not tell.
+            Cause::BatchLog => self.is_settled(sight),
+            Cause::NoMajority => is_late && self.sights.values().all(|it| !it.is_heard || self.is_settled(*it)),
+            Cause::Moving | Cause::Restoring | Cause::Step(_) => is_late && !is_routine(held.cause),
+        }
+    }
+
+    fn sight(&self, member: NodeId) -> Sight {
+        self.sights.get(&member).copied().unwrap_or(Sight { is_heard: false, lasts: self.watch.running })
+    }
+
+    /// Whether a member has been up, or away, for longer than a restart takes.
+    fn is_settled(&self, sight: Sight) -> bool {
+        sight.lasts > self.watch.interval.unwrap_or(RESTART_TAKES_MAX).min(RESTART_TAKES_MAX) + SEAL_LATE_SLACK
+    }
+
     fn holder(&self, held: &Held) -> Holder {
         Holder {
             node: self.ring.name_of(held.member),
@@ -112,14 +136,11 @@ impl Seals {
 
     /// The cause, with the commands that end it.
     fn why(&self, held: &Held) -> String {
-        let (node, cause) = (self.ring.name_of(held.member), describe_hold(held.member, held.cause, &self.ring));
-        let replace = format!("`kula plan replace {node}` or `kula plan remove {node}`");
+        let cause = describe_hold(held.member, held.cause, &self.ring);
         let remedy = match held.cause {
-            Cause::Step(Blocker::Unreachable) => format!(" with {replace}"),
-            Cause::NoWord => format!("; if it is down, start it, or run {replace}"),
-            Cause::BatchLog => {
-                format!(", so new tombstones stay in sealed ranges too; if it is down, start it, or run {replace}")
-            }
+            Cause::Step(Blocker::Unreachable) => return self.unreachable(held.member),
+            Cause::NoWord => self.remedy_of_absence(held.member),
+            Cause::BatchLog => format!(", so new tombstones stay in sealed ranges too{}", self.remedy_of_absence(held.member)),
             Cause::Step(Blocker::Batches) => {
                 "; it only keeps their records, which are replayed within minutes; if replicas of their rows are down, start those"
                     .into()
@@ -137,6 +158,36 @@ impl Seals {
             Cause::NoMajority | Cause::Step(_) => String::new(),
         };
         cause + &remedy
+    }
+
+    /// The leader's complaint about a member, in words that agree with this node's sight of it.
+    fn unreachable(&self, member: NodeId) -> String {
+        let (node, sight) = (self.ring.name_of(member), self.sight(member));
+        match &self.holds {
+            Some(holds) if sight.is_heard && self.is_settled(sight) => {
+                let leader = self.ring.name_of(holds.leader);
+                format!(
+                    "{node} is up, but {leader}, which leads the rounds, could not reach it; check the link between them"
+                )
+            }
+            _ if sight.is_heard => format!(
+                "{node} was away at the last attempt, and has been up for {}",
+                in_words(millis(sight.lasts), " ")
+            ),
+            _ => format!("{node} cannot be reached{}", self.remedy_of_absence(member)),
+        }
+    }
+
+    /// A removal gives up the writes that only the member has, so it is advised only for one that stays away.
+    fn remedy_of_absence(&self, member: NodeId) -> String {
+        let (node, sight) = (self.ring.name_of(member), self.sight(member));
+        match (sight.is_heard, self.is_settled(sight)) {
+            (true, _) => String::new(),
+            (false, false) => "; start it, unless it is restarting".into(),
+            (false, true) => {
+                format!("; start it, or replace it with `kula plan replace {node}` or `kula plan remove {node}`")
+            }
+        }
     }
 
     fn slowest(&self) -> Option<String> {
@@ -158,7 +209,7 @@ impl Seals {
     /// The reason why no round ends, if no member holds ranges for good.
     fn obstacle(&self) -> String {
         let interval_ms = self.holds.as_ref().map_or(self.watch.interval.map(millis), |holds| holds.interval_ms);
-        match (&self.holds, self.held().next()) {
+        match (&self.holds, self.held().min_by_key(|held| is_routine(held.cause))) {
             _ if interval_ms.is_none() => "rounds are off: set repair.seal_every on all nodes".into(),
             (None, _) => "no leader of the rounds answers in time; it may be overloaded or cut off".into(),
             (Some(_), Some(held)) => self.why(held),
