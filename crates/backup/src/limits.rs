@@ -93,7 +93,7 @@ pub const RESTORE_WAIT_MAX: Duration = Duration::from_secs(300);
 /// Partitions of each table and range that a scratch node is asked for.
 pub const SAMPLED_PER_RANGE: usize = 4;
 
-/// Snapshots of dropped and truncated tables on a node. Past it, the oldest of the table that has most of them goes.
+/// Snapshots of dropped and truncated tables on a node. Past it, one goes that is unlikely to keep a mistake.
 pub const AUTO_SNAPSHOTS_MAX: usize = 512;
 /// Their number at which a node warns of that.
 pub const AUTO_SNAPSHOTS_WARNED: usize = AUTO_SNAPSHOTS_MAX / 4 * 3;

@@ -2,13 +2,13 @@
 
 use super::{
     folder::{self, Dropped},
-    retention::{Candidate, Circumstances, next_to_go},
+    retention::{Candidate, Circumstances, between, next_to_go},
 };
 use crate::{BackupError, Node, Spawn, limits, table::ledger};
 use futures::future::join_all;
 use kula_actor::Reply;
 use kula_clock::Clock;
-use kula_schema::Schema;
+use kula_schema::{Schema, Table};
 use kula_storage::{
     SealSnapshot, SnapshotId, SnapshotTables,
     engine::SpaceRule,
@@ -41,6 +41,8 @@ pub(super) struct Keeper {
 #[derive(Clone)]
 struct Entry {
     dropped: Arc<Dropped>,
+    /// As in `Candidate`.
+    lived: Duration,
     /// Bytes of the SSTables; None until they are linked, and the shards spare them so long.
     bytes: Option<u64>,
     /// The tables that somebody has tried to restore, as the folder has them; None if it could not be listed.
@@ -57,7 +59,10 @@ impl Keeper {
         for (id, dropped, bytes) in folder::list(&*node.disk) {
             node.replicas.spare(dropped.ids().into_iter().filter(|_| bytes.is_none()));
             let wanted = folder::wanted(&*node.disk, id, &dropped);
-            snapshots.insert(id, Entry { dropped: Arc::new(dropped), bytes, wanted });
+            // A schema that cannot be read now is no reason to delete its snapshot early.
+            let schema = kula_catalog::load_in(&*node.disk, &id.folder()).ok().flatten();
+            let lived = schema.map_or(Duration::MAX, |schema| longest_life(schema.tables(), &dropped));
+            snapshots.insert(id, Entry { dropped: Arc::new(dropped), lived, bytes, wanted });
         }
         Keeper {
             node: parts.node.clone(),
@@ -140,10 +145,12 @@ impl Keeper {
         match folder::begin(node, id, stored, &tables, tables.iter().all(|table| next.current(table.id).is_some())) {
             Ok(dropped) => {
                 node.replicas.spare(dropped.ids());
-                snapshots.insert(id, Entry { dropped: Arc::new(dropped), bytes: None, wanted: Some(Vec::new()) });
+                let lived = longest_life(tables.iter().copied(), &dropped);
+                snapshots
+                    .insert(id, Entry { dropped: Arc::new(dropped), lived, bytes: None, wanted: Some(Vec::new()) });
                 if [limits::AUTO_SNAPSHOTS_WARNED, limits::AUTO_SNAPSHOTS_MAX].contains(&snapshots.len()) {
                     slog::warn!(self.log,
-                        "{} snapshots of dropped and truncated tables are kept; past {}, the table with the most loses its oldest",
+                        "{} snapshots of dropped and truncated tables are kept; past {}, those of short-lived tables and of series of like names go first",
                         snapshots.len(), limits::AUTO_SNAPSHOTS_MAX; "event" => "auto_snapshots_many");
                 }
                 true
@@ -267,7 +274,7 @@ impl Keeper {
         }
         let (schema, now, restored) = (node.schema.load(), node.clock.wall(), ledger::unsettled(&*node.disk));
         let mut candidates = Vec::new();
-        for (id, Entry { dropped, bytes, wanted }) in &snapshots {
+        for (id, Entry { dropped, lived, bytes, wanted }) in &snapshots {
             let tables = || dropped.tables.iter().map(|(table, _)| *table);
             if bytes.is_none()
                 && !tables().all(|table| schema.is_dropped(table))
@@ -280,6 +287,7 @@ impl Keeper {
                     id: *id,
                     name: dropped.name(),
                     at: dropped.at,
+                    lived: *lived,
                     is_empty: *bytes == Some(0),
                     is_wanted: wanted.as_ref().is_none_or(|tables| !tables.is_empty()),
                 });
@@ -315,4 +323,9 @@ impl Keeper {
         self.release(&dropped);
         bytes.is_some()
     }
+}
+
+/// The longest time for which one of these tables had gathered its data when it was dropped.
+fn longest_life<'a>(tables: impl Iterator<Item = &'a Arc<Table>>, dropped: &Dropped) -> Duration {
+    tables.map(|table| between(table.emptied_at().unwrap_or(table.created), dropped.at)).max().unwrap_or(Duration::MAX)
 }

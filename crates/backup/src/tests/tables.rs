@@ -32,6 +32,7 @@ fn the_oldest_snapshot_goes_by_age_or_for_room_and_a_busy_table_pushes_out_only_
         id: SnapshotId(id),
         name: if id == 0 { "shop.orders" } else { "shop.staging" },
         at: at(i64::from(id) * 1_000_000),
+        lived: Duration::from_secs(60),
         is_empty: false,
         is_wanted: false,
     };
@@ -46,14 +47,54 @@ fn the_oldest_snapshot_goes_by_age_or_for_room_and_a_busy_table_pushes_out_only_
         next_to_go(all, &given).map(|(id, _)| id.0)
     };
     assert_eq!([Some(1_001), Some(1_000), None].map(|it| goes(&all[..3], it, false)), [None, Some(0), Some(0)]);
-    assert_eq!(goes(&all[..3], Some(1_001), true), Some(0));
+    assert_eq!([2, 3].map(|count| goes(&all[..count], Some(1_001), true)), [Some(0), Some(1)]);
     assert_eq!(goes(&all, Some(1_001), false), Some(1));
+}
+
+/// The snapshots that are left after `count` drops, one every two seconds. The table of the mistake is the hundredth.
+fn left_after(count: u32, mistake: (&str, u64), scratch: (impl Fn(u32) -> String, u64), room: usize) -> Vec<u32> {
+    let (names, mut kept) = (Vec::from_iter((0..count).map(scratch.0)), Vec::new());
+    for (id, name) in (0..).zip(&names) {
+        let (name, lived) = if id == 100 { mistake } else { (name.as_str(), scratch.1) };
+        let (now, lived) = (at(i64::from(id) * 2_000_000), Duration::from_secs(lived));
+        kept.push(Candidate { id: SnapshotId(id), name, at: now, lived, is_empty: false, is_wanted: false });
+        let (lifetime, is_disk_tight) = (Some(Duration::from_secs(86_400)), kept.len() > room);
+        let goes = next_to_go(&kept, &Circumstances { now, lifetime, is_disk_tight, has_heard_majority: true });
+        kept.retain(|it| goes.is_none_or(|(id, _)| id != it.id));
+    }
+    kept.iter().map(|it| it.id.0).collect()
+}
+
+#[test]
+fn an_hour_of_scratch_tables_does_not_push_out_a_mistake() {
+    let hash = |id: u32| blake3::hash(&id.to_le_bytes()).to_hex()[..12].to_owned();
+    let letters = |id| hash(id).replace(|letter: char| letter.is_ascii_digit(), "x") + &"z".repeat(id as usize % 7);
+    let (count, day) = (1_900, 86_400);
+    for (left, bound) in [
+        // A series gives itself away, even if its tables lived longer.
+        (left_after(count, ("shop.orders", 5), (|id| format!("shop.scratch{id}"), 60), usize::MAX), AUTO_SNAPSHOTS_MAX),
+        (left_after(count, ("shop.orders", 60), (|id| format!("job_{}.t", hash(id)), 60), 50), 50),
+        // So does a short life, whatever the names are.
+        (left_after(count, ("shop.orders", day), (|id| format!("shop.{}", letters(id)), 60), 50), 50),
+        (left_after(count, ("shop.events_2026", day), (|id| format!("shop.events_{id}"), 60), 50), 50),
+    ] {
+        assert_eq!((left.len(), left[0], left.last()), (bound, 100, Some(&(count - 1))), "{left:?}");
+    }
+    // Tables that nothing tells apart go in the order of their drops.
+    let alike = left_after(600, ("shop.t100", 60), (|id| format!("shop.t{id}"), 60), usize::MAX);
+    assert_eq!(alike, Vec::from_iter(88..600));
 }
 
 #[test]
 fn a_snapshot_that_somebody_tried_to_restore_has_no_age_and_is_the_last_to_go_for_room() {
-    let candidate =
-        |id: u32| Candidate { id: SnapshotId(id), name: "a.t", at: at(id.into()), is_empty: false, is_wanted: id == 0 };
+    let candidate = |id: u32| Candidate {
+        id: SnapshotId(id),
+        name: "a.t",
+        at: at(id.into()),
+        lived: Duration::from_secs(60),
+        is_empty: false,
+        is_wanted: id == 0,
+    };
     let goes = |count: u32, is_disk_tight| {
         let given = Circumstances {
             now: at(1_000_000_000),
