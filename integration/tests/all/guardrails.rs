@@ -108,6 +108,40 @@ fn a_page_fails_past_its_tombstones_and_conditional_writes_count_for_their_table
 }
 
 #[test]
+fn the_rows_that_an_import_has_replaced_are_no_tombstones_and_deleted_ones_are() {
+    let sandbox = Sandbox::new("guardrails_imported");
+    let node = Node::start(&sandbox, &["--set", "guardrails.tombstone_warn_threshold=4"]);
+    let session = cql(&node);
+    script(&session, SHOP);
+    session.query("CREATE TABLE shop.flat (k int PRIMARY KEY, c int, v int, s set<int>)").unwrap();
+    succeeds(&mut kula(&node, "config set guardrails.tombstone_failure_threshold=9"));
+    let file = sandbox.directory.join("rows.jsonl");
+    // Whole partitions of one row, one row of each partition, and many rows of one.
+    for (table, is_wide) in [("flat", false), ("t", false), ("t", true)] {
+        let k = |row: usize| if is_wide { 99 } else { row };
+        let line = |row| format!("{{\"k\":{},\"c\":{row},\"v\":null,\"s\":[1]}}\n", k(row));
+        std::fs::write(&file, String::from_iter((0..40).map(line))).unwrap();
+        let rest = if is_wide { "WHERE k = 99" } else { "" };
+        let read = || send(&session, &format!("SELECT * FROM shop.{table} {rest}"), Consistency::One);
+        for step in ["flush", "compact"] {
+            succeeds(kula(&node, &format!("import -t shop.{table} --verify")).arg(&file));
+            assert_eq!(read().unwrap(), "", "{table}");
+            succeeds(&mut kula(&node, step));
+            assert_eq!(read().unwrap(), "", "{table} after {step}");
+        }
+        let delete = |row| {
+            let clustering = if table == "t" { format!("AND c = {row}") } else { String::new() };
+            session.query(&format!("DELETE FROM shop.{table} WHERE k = {} {clustering}", k(row))).unwrap();
+        };
+        (0..5).for_each(delete);
+        assert!(read().unwrap().contains("35 live rows and 5 tombstones"), "{table}: {:?}", read());
+        (5..10).for_each(delete);
+        assert!(read().unwrap_err().to_string().contains("refuses 10 tombstones"), "{table}");
+        session.query(&format!("TRUNCATE shop.{table}")).unwrap();
+    }
+}
+
+#[test]
 fn a_time_limit_holds_for_the_cluster_or_a_role_and_the_log_names_the_client() {
     let cluster = Secure::up("guardrails_roles", 1);
     let admin = roles::cql(&cluster, None, Version::V5).unwrap();

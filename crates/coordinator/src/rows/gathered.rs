@@ -5,7 +5,7 @@ use crate::{
     messages::{RowSelection, Tombstones},
 };
 use kula_fault::{Mutant, planted};
-use kula_lattice::{Join, Partition, Row, Slice, SliceLimit, Slices, SortedMap};
+use kula_lattice::{Join, Partition, Row, Slice, SliceLimit, Slices, Slot, SortedMap};
 use kula_types::{ClusteringKey, Timestamp};
 use std::{collections::VecDeque, ops::Bound};
 
@@ -142,7 +142,10 @@ impl Gathered {
         if self.pages == 1 && self.tombstones == Tombstones::OfRanges {
             self.found.floor = page.floor;
         }
+        let is_deleted_whole = page.floor.is_some();
         let mut page = if self.tombstones == Tombstones::Kept { page.normal(None) } else { page.visible(now) };
+        let tombstones =
+            tombstones.map(|all| if all == 0 { 0 } else { all.saturating_sub(replacements(&page, is_deleted_whole)) });
         // The static cells of a later page may be those of another write, and the two would mix.
         if self.pages == 1 && self.has_statics {
             self.found.statics = page.statics.take();
@@ -249,6 +252,17 @@ impl Gathered {
     pub fn into_found(self) -> Partition {
         self.found
     }
+}
+
+/// The tombstones of rows, and that of the partition, above which `visible` has data again. An import writes one with each
+/// record. They cost a reader no row, so they do not count, as in Cassandra.
+fn replacements(visible: &Partition, is_deleted_whole: bool) -> usize {
+    let mut count = usize::from(is_deleted_whole && !visible.rows.is_empty());
+    match visible.rows.encoded() {
+        Some(rows) => rows.for_each_part(|part| count += usize::from(part.slot == Slot::RowFloor)),
+        None => count += visible.rows.values().filter(|row| row.floor.is_some()).count(),
+    }
+    count
 }
 
 #[cfg(test)]
