@@ -286,3 +286,25 @@ fn siblings_and_lifetimes_come_back(node: &Node<'_>, file: &str) {
     let soon = copied.lines().find(|line| line.contains("\"soon\"")).unwrap();
     assert!(soon.contains("\"_expires\""), "{soon}");
 }
+
+#[test]
+fn an_object_of_json_that_becomes_a_text_key_gets_a_note() {
+    let sandbox = Sandbox::new("import_object_key");
+    let node = Node::start(&sandbox, &[]);
+    crate::columns::cql(&node)
+        .query("CREATE TABLE kv.items (id text, part ascii, v text, PRIMARY KEY (id, part))")
+        .unwrap();
+    for (name, records, column) in [
+        ("dynamo.jsonl", r#"{"id":{"S":"a"},"part":"p","v":"x"}"#, Some("id")),
+        ("mongo.json", r#"[{"id":{"$oid":"65e5a"},"part":"p","v":"x"}]"#, Some("id")),
+        ("array.jsonl", r#"{"id":"a","part":[1],"v":"x"}"#, Some("part")),
+        ("plain.jsonl", r#"{"id":"{a}","part":7,"v":{"S":"a"}}"#, None),
+        ("cells.csv", "id,part,v\n{a},[1],x", None),
+    ] {
+        let file = sandbox.directory.join(name);
+        fs::write(&file, format!("{records}\n")).unwrap();
+        let notes = summary(&import(&node, &["-t", "kv.items"], &file).output().unwrap())["notes"].take();
+        let named = notes.as_array().unwrap().iter().find_map(|it| it.as_str()?.split_once(": an object or array"));
+        assert_eq!(named.map(|(place, _)| place.to_owned()), column.map(|it| format!("line 1: {it}")), "{name}");
+    }
+}

@@ -25,6 +25,7 @@ const OTHER_FORM: &str = "a date that does not fit --date-format is read in a fo
 const TWO_FORMS: &str = "a date fits two patterns of --date-format with different results, and the first is taken";
 const CENTURY: &str = "a year of two digits is read as one from 1969 to 2068";
 const CLOCK: &str = "a date has no time of day, so that is cut off; a timestamp column keeps it";
+const OBJECT_KEY: &str = r#"an object or array of JSON is stored as its text in the key, such as {"S":"a"}; if a value within it is meant, unwrap that in the file"#;
 
 /// The facts about a file by which its fields are read.
 pub(super) struct Field<'a> {
@@ -45,6 +46,8 @@ impl Field<'_> {
         let (ty, is_json) = (&column.ty, self.format == Format::Jsonl);
         match (ty, text_of(json).filter(|_| json.get() != "null")) {
             (Type::Native(native), Some(text)) => {
+                let is_text_key = column.is_key() && matches!(native, Native::Text | Native::Ascii);
+                doubts.extend((is_text_key && json.get().starts_with(['{', '['])).then_some(OBJECT_KEY));
                 let mark = self.conventions.decimal_mark;
                 let is_fraction = matches!(native, Native::Decimal | Native::Double | Native::Float);
                 doubts.extend((is_fraction && mark.is_none() && text.rfind(',') > text.rfind('.')).then_some(COMMA));
