@@ -128,6 +128,8 @@ test("changed and differing settings come first, and running statements stay tex
   await kula("config", "set", "log.slow_statement=2s");
   const page = await open(await newTab(), "settings");
   await sees(page, "#settings tbody tr:first-child", /^log\.slow_statement2sset for all nodeskula config set$/);
+  await sees(page, "#settings tr", /^storage\.commitlog_segment\d+ [KM]iB/);
+  await sees(page, "#settings tr", /^actors\.coordinator\.mailbox1024/);
   await inspect(page, "settings");
   await kula("config", "unset", "log.slow_statement");
   const differing = { key: "hints.rate", value: "1", origin: "file", changeable: true, elsewhere: [{ value: "2", origin: "node", nodes: ["n2"] }] };

@@ -1,7 +1,7 @@
 // The settings in force and the running statements of all members, from /v1/cluster/config and /v1/cluster/queries.
 
 import { badge, html, remarks, show } from "./dom.js";
-import { count, some } from "./format.js";
+import { bytes, count, some } from "./format.js";
 import { gapSentences } from "./series.js";
 import { figure, showTable, words } from "./sorted.js";
 import { nodeLink } from "./status.js";
@@ -10,16 +10,31 @@ const ORIGINS = { cluster: "set for all nodes", node: "set by node", runtime: "c
 /** @param {string} origin @returns {string} */
 const originOf = (origin) => ORIGINS[origin] ?? origin;
 
+/** The settings whose numbers are bytes. A test of `kula config show` holds the list to the table of keys. */
+const SIZES = new Set([
+  "audit.total", "changes.total", "coordinator.memory", "guardrails.collection_size_fail_threshold", "guardrails.collection_size_warn_threshold",
+  "hints.max_bytes", "hints.rate", "node.memory", "repair.budget", "storage.cache", "storage.commitlog_segment", "storage.commitlog_total",
+  "storage.compaction_rate", "storage.filters", "storage.memtable_heap", "storage.reserve", "streaming.rate", "streaming.sstables_from",
+]);
+
+/** A size that its unit rounds keeps its number too, so that different values never look alike. @param {string} key @param {string} value */
+function valueOf(key, value) {
+  if (!SIZES.has(key) || !/^\d+$/.test(value) || Number(value) < 1024) return value;
+  const shown = bytes(Number(value));
+  const [number, unit] = shown.split(" ");
+  return Number(number) * 1024 ** " KMGTP".indexOf(unit[0]) === Number(value) ? shown : `${shown} (${value})`;
+}
+
 const OF_SETTINGS = [
   { title: "Setting", key: ({ key }) => key, cell: ({ key }) => html("code", {}, key) },
-  words("Value", ({ value }) => value || null, "wraps"),
+  words("Value", ({ key, value }) => valueOf(key, value) || null, "wraps"),
   words("From", ({ origin }) => originOf(origin)),
   words("Changes by", ({ changeable }) => (changeable ? "kula config set" : null)),
   {
     title: "Differs",
     kind: "wraps",
     key: ({ elsewhere }) => elsewhere.length,
-    cell: ({ elsewhere }) => elsewhere.map(({ value, origin, nodes }) => html("div", {}, badge("warn", `${value} on ${some(nodes, 4)} (${originOf(origin)})`))),
+    cell: ({ key, elsewhere }) => elsewhere.map(({ value, origin, nodes }) => html("div", {}, badge("warn", `${valueOf(key, value)} on ${some(nodes, 4)} (${originOf(origin)})`))),
   },
 ];
 

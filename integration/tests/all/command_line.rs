@@ -163,6 +163,33 @@ fn at_a_terminal(mut command: Command, typed: Option<&str>) -> (Option<i32>, Str
 }
 
 #[test]
+fn a_table_and_sizes_are_for_people_on_a_terminal_and_for_scripts_elsewhere() {
+    let sandbox = Sandbox::new("cli_for_people");
+    let node = Node::start(&sandbox, &["--set", "hints.rate=8MiB"]);
+    let seen = |line: &str| {
+        let mut command = Command::new(binary());
+        command.args(["--at", &node.url()]).args(line.split(' '));
+        let piped = text(&command.output().unwrap().stdout);
+        let (status, said) = on_a_terminal(command);
+        assert_eq!(status, Some(0), "{said}");
+        (said, piped)
+    };
+    let (said, piped) = seen("table show kv.default");
+    assert!(said.contains("key     blob  partition key") && said.lines().count() < 12, "{said}");
+    assert!(piped.starts_with("{\n  \"clustering\": [],\n") && piped.contains("speculative_retry"), "{piped}");
+    assert_eq!(seen("table show kv.default --output json"), (piped.clone(), piped));
+
+    let (said, piped) = seen("config show --running");
+    assert!(said.contains(" 8 MiB ") && !piped.contains("MiB") && piped.contains(" 8388608 "), "{said}{piped}");
+    let (said, piped) = seen("config show --running --output json");
+    assert!(said == piped && said.contains("\"8388608\""), "{said}");
+    let mut offline = Command::new(binary());
+    offline.args(["config", "show"]).env("KULA_HINTS_RATE", "3145728");
+    assert!(text(&offline.output().unwrap().stdout).contains(" 3145728\n"));
+    assert!(on_a_terminal(offline).1.contains(" 3 MiB\n"));
+}
+
+#[test]
 fn on_a_terminal_siblings_are_text_and_the_command_that_follows_merges_them() {
     let binary = binary();
     let sandbox = Sandbox::new("cli_siblings");

@@ -1,5 +1,7 @@
 //! `kula keyspace` and `kula table`.
 
+mod table_page;
+
 use crate::{
     cli::{Global, Keyspace, Output, Table, TableOption},
     client::{Client, Failure, JSON},
@@ -99,14 +101,27 @@ pub fn table(command: &Table, global: &Global) -> Result<Verdict, Failure> {
         }
         Table::Show { name } => {
             let mut found = client.expect("GET", &table_path(name)?, &[], b"")?.json(&client.at)?;
-            let metrics = client.expect("GET", "/metrics", &[], b"")?;
-            if let Some(staleness) = super::staleness::of(&String::from_utf8_lossy(&metrics.body), name) {
+            if let Some(staleness) = staleness(&client, name)? {
                 found["staleness"] = staleness;
             }
-            outln!("{}", serde_json::to_string_pretty(&found).unwrap_or_default());
+            if global.output == Output::Human && std::io::stdout().is_terminal() {
+                outln!("{}", table_page::page(&found));
+            } else {
+                outln!("{}", serde_json::to_string_pretty(&found).unwrap_or_default());
+            }
         }
     }
     Ok(Verdict::Ok)
+}
+
+/// Every role may read a definition, but the metrics need MONITOR. A role without it gets the table without this figure.
+fn staleness(client: &Client, table: &str) -> Result<Option<Value>, Failure> {
+    let metrics = client.ask("GET", "/metrics", &[], b"")?;
+    match metrics.status {
+        403 => Ok(None),
+        400.. => Err(client.problem(&metrics)),
+        _ => Ok(super::staleness::of(&String::from_utf8_lossy(&metrics.body), table)),
+    }
 }
 
 /// Asks the person at a terminal, unless `--yes` was given. A script has thought about it.

@@ -81,7 +81,8 @@ pub fn run(command: &Config, global: &Global) -> Result<Verdict, Failure> {
 fn show(settings: &Value, with_origin: bool, global: &Global) {
     let columns = if with_origin { 3 } else { 2 };
     let row = |it: &Value| {
-        ["key", "value", "origin"].map(|key| it[key].as_str().unwrap_or_default().to_owned())[..columns].to_vec()
+        let [key, value, origin] = ["key", "value", "origin"].map(|key| it[key].as_str().unwrap_or_default());
+        [key.to_owned(), settings::sizes::shown_value(key, value), origin.to_owned()][..columns].to_vec()
     };
     let rows = settings.as_array().into_iter().flatten().map(row).collect();
     super::admin::shown(global, settings, || print::table(&["KEY", "VALUE", "FROM"][..columns], rows));

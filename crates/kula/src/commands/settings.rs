@@ -1,5 +1,7 @@
 //! `kula config set`, `unset` and `show --running`: the settings in force in a cluster.
 
+pub(super) mod sizes;
+
 use super::{
     admin::{confirm, shown},
     queries::{report_missing, text},
@@ -128,9 +130,10 @@ pub fn show(global: &Global) -> Result<Verdict, Failure> {
 
 fn page_of_settings(all: &Value) -> String {
     let row = |setting: &Value| {
-        let other = |it: &Value| format!("{} on {} ({})", text(&it["value"]), names(&it["nodes"]), text(&it["origin"]));
+        let value = |it: &Value| sizes::shown_value(&text(&setting["key"]), &text(&it["value"]));
+        let other = |it: &Value| format!("{} on {} ({})", value(it), names(&it["nodes"]), text(&it["origin"]));
         let elsewhere = Vec::from_iter(list(&setting["elsewhere"]).iter().map(other)).join("\n");
-        vec![text(&setting["key"]), text(&setting["value"]), text(&setting["origin"]), elsewhere]
+        vec![text(&setting["key"]), value(setting), text(&setting["origin"]), elsewhere]
     };
     let value = all["node"].as_str().map_or("VALUE".into(), |node| format!("VALUE ON {node}"));
     print::table(&["KEY", &value, "FROM", "DIFFERS"], list(&all["settings"]).iter().map(row).collect())
