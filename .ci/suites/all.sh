@@ -34,7 +34,10 @@ suite_release() {
 }
 
 suite migration main binary "kula migrate beside Cassandra 3.11, 4.1 and 5.0"
-suite_migration() { integration/migration/search "$binary" "$seed"; }
+suite_migration() {
+    integration/migration/search "$binary" "$seed"
+    integration/migration/roles "$binary"
+}
 
 suite feed main binary "the change feed into SQLite and Cassandra, under faults"
 suite_feed() { integration/changes/run "$binary" "$seed"; }

@@ -282,8 +282,10 @@ mod tests {
 
     fn write(files: &mut Files, numbers: std::ops::Range<i64>) {
         for number in numbers {
-            let (role, table) =
-                (["ann", "bob"][number as usize % 2], ["a.t", "a.u", "a.*", "*", "b.t"][number as usize % 5]);
+            let (role, table) = (
+                ["ann", "bob"][usize::try_from(number % 2).unwrap()],
+                ["a.t", "a.u", "a.*", "*", "b.t"][usize::try_from(number % 5).unwrap()],
+            );
             let mut line = json!({"number": number, "time": time(number).to_rfc3339(), "role": role, "tables": [table], "statement": "s".repeat(400)});
             if number % 3 == 0 {
                 line["attempt"] = json!({ "tables": std::mem::replace(&mut line["tables"], json!([])) });

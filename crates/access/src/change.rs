@@ -86,10 +86,22 @@ impl Change {
         if let Change::Create { options, .. } | Change::Alter { options, .. } = self { options.audit } else { None }
     }
 
-    /// The first limit of the change that nodes before cluster format 7 cannot store.
-    pub(crate) fn new_kind_of_limit(&self) -> Option<Limit> {
-        let (Change::Create { options, .. } | Change::Alter { options, .. }) = self else { return None };
-        options.limits.iter().map(|(limit, _)| *limit).find(|limit| *limit as usize >= Limit::REFUSING)
+    /// The first part of the change that nodes before cluster format 7 cannot store.
+    pub(crate) fn part_of_format_7(&self) -> Option<&'static str> {
+        match self {
+            Change::Create { role, .. } if !role.is_plain() => {
+                Some("a name with more than 64 characters, or with others than ASCII letters, digits and _ - . @,")
+            }
+            Change::Create { options, .. } | Change::Alter { options, .. } => {
+                let limit = options.limits.iter().map(|it| it.0).find(|limit| *limit as usize >= Limit::REFUSING);
+                limit.map(Limit::name).or(self.new_password().filter(|it| it.is_hashed()).map(|_| "a hashed password"))
+            }
+            Change::Grant { privilege, .. } | Change::Revoke { privilege, .. } => {
+                matches!(privilege, Privilege::Permissions { on: Resource::AllTables(_), .. })
+                    .then_some("a permission on all tables of a keyspace")
+            }
+            Change::Drop { .. } | Change::Created { .. } => None,
+        }
     }
 
     /// Whether the change sets a role's audit, or ends it for the members of an audited role.
@@ -168,6 +180,7 @@ impl Change {
             Privilege::Role(other) => holder.has_role(other.as_str()),
         };
         remains.then(|| {
+            let role = role.quoted();
             format!("{role} still has this through a wider grant or another role; kula role show {role}: which")
         })
     }
@@ -317,11 +330,11 @@ fn find<'a>(roles: &'a mut Roles, role: &RoleName) -> Result<&'a mut Role, Acces
 impl fmt::Display for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Change::Create { role, options } => write!(f, "CREATE ROLE {role}{options}"),
-            Change::Alter { role, options } => write!(f, "ALTER ROLE {role}{options}"),
-            Change::Drop { role } => write!(f, "DROP ROLE {role}"),
-            Change::Grant { privilege, role } => write!(f, "GRANT {privilege} TO {role}"),
-            Change::Revoke { privilege, role } => write!(f, "REVOKE {privilege} FROM {role}"),
+            Change::Create { role, options } => write!(f, "CREATE ROLE {}{options}", role.quoted()),
+            Change::Alter { role, options } => write!(f, "ALTER ROLE {}{options}", role.quoted()),
+            Change::Drop { role } => write!(f, "DROP ROLE {}", role.quoted()),
+            Change::Grant { privilege, role } => write!(f, "GRANT {privilege} TO {}", role.quoted()),
+            Change::Revoke { privilege, role } => write!(f, "REVOKE {privilege} FROM {}", role.quoted()),
             Change::Created { resource } => write!(f, "GRANT ALL ON {resource} TO its creator"),
         }
     }
@@ -330,8 +343,8 @@ impl fmt::Display for Change {
 impl fmt::Display for Privilege {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Privilege::Permissions { permissions, on } => write!(f, "{permissions} ON {on}"),
-            Privilege::Role(role) => role.fmt(f),
+            Privilege::Permissions { permissions, on } => write!(f, "{permissions} ON {}", on.quoted()),
+            Privilege::Role(role) => role.quoted().fmt(f),
         }
     }
 }

@@ -72,7 +72,9 @@ impl AccessError {
             AccessError::Overloaded(_) => &codes::TOO_MANY_LOGINS,
             AccessError::Stale => &codes::ROLES_STALE,
             AccessError::Invalid { .. } => &codes::ROLE_COMMAND,
-            AccessError::Unknown { resource: Resource::Keyspace(_) } => &codes::NO_SUCH_KEYSPACE,
+            AccessError::Unknown { resource: Resource::Keyspace(_) | Resource::AllTables(_) } => {
+                &codes::NO_SUCH_KEYSPACE
+            }
             AccessError::Unknown { resource: Resource::Table { .. } } => &codes::NO_SUCH_TABLE,
             AccessError::Unknown { .. } => &codes::NO_SUCH_ROLE,
             AccessError::Exists { .. } => &codes::ROLE_EXISTS,
@@ -92,23 +94,24 @@ impl AccessError {
                 "check role and password; kula role alter ROLE --login --password: sets a new one".into()
             }
             AccessError::NoLogin { role } => match role.parse::<RoleName>() {
-                Ok(role) => format!("kula role create {role} --login; or kula role alter {role} --login"),
+                Ok(role) => format!("kula role create {0} --login; or kula role alter {0} --login", role.quoted()),
                 Err(_) => "use a certificate whose common name is the name of a role".into(),
             },
             AccessError::NotPermitted { role, permission, resource } => {
-                format!("kula grant {permission} on {resource} to {role}")
+                format!("kula grant {permission} on {} to {}", resource.quoted(), role.quoted())
             }
-            AccessError::NoSuperuser { role, .. } => format!("kula role alter {role} --superuser"),
+            AccessError::NoSuperuser { role, .. } => format!("kula role alter {} --superuser", role.quoted()),
             AccessError::Limited { role, limit, .. } => {
-                format!("wait and try again; kula role alter {role} --{} 0: no limit", limit.name().replace('_', "-"))
+                let (role, limit) = (role.quoted(), limit.name().replace('_', "-"));
+                format!("wait and try again; kula role alter {role} --{limit} 0: no limit")
             }
             AccessError::Overloaded(_) => "wait and try again".into(),
             AccessError::Stale => "ask another node; kula status: which nodes this one hears".into(),
             AccessError::Invalid { .. } => "kula explain K0153".into(),
-            AccessError::Unknown { resource: Resource::Keyspace(_) } => "kula keyspace list: what exists".into(),
+            AccessError::Unknown { resource: Resource::Keyspace(_) | Resource::AllTables(_) } => "kula keyspace list: what exists".into(),
             AccessError::Unknown { resource: Resource::Table { .. } } => "kula table list: what exists".into(),
             AccessError::Unknown { .. } => "kula role list: what exists".into(),
-            AccessError::Exists { role } => format!("kula role show {role}"),
+            AccessError::Exists { role } => format!("kula role show {}", role.quoted()),
             AccessError::NotEverywhere { .. } => "kula status: why they do not answer".into(),
             AccessError::Disk { .. } => "make room on the node's disk, or ask another node".into(),
             AccessError::Unrecorded { .. } => "try again, or ask another node".into(),

@@ -85,8 +85,11 @@ impl Roles {
     fn is_of_use(&self, grant: &Grant, role: &Role, schema: &Schema) -> bool {
         let id = grant.id.to_be_bytes();
         self.id_of(&grant.resource, schema) == Some(grant.id)
+            || (grant.id == 0 && crate::roles::is_of_traces(&grant.resource))
             || match grant.resource {
-                Resource::Keyspace(_) => schema.keyspaces().any(|(_, keyspace)| keyspace.id.0 == id),
+                Resource::Keyspace(_) | Resource::AllTables(_) => {
+                    schema.keyspaces().any(|(_, keyspace)| keyspace.id.0 == id)
+                }
                 // A grant from before a truncate decides until there is one from after it.
                 Resource::Table { .. } => schema.current(TableId(id)).is_some_and(|table| {
                     let present = Grant { id: u128::from_be_bytes(table.id.0), ..grant.clone() };

@@ -3,7 +3,8 @@
 use crate::{
     Limit, PasswordHash, Permission, Resource, RoleName, Roles,
     forget::Stamp,
-    limits::{HASH_MEMORY_KIB_MAX, HASH_PASSES_MAX},
+    limits::{BCRYPT_COSTS, HASH_MEMORY_KIB_MAX, HASH_PASSES_MAX},
+    password::Function,
     roles::{Entry, Flag, Grant, Register, Revocation, Role},
 };
 use bytes::BufMut;
@@ -105,10 +106,16 @@ fn put_role(out: &mut Vec<u8>, role: &Role, put_stamp: impl Fn(&mut Vec<u8>, Sta
     put_flag(out, &role.login);
     put_flag(out, &role.superuser);
     out.put_i64_le(role.password.at.micros());
-    out.put_u8(role.password.value.is_some().into());
-    if let Some(PasswordHash { memory_kib, passes, salt, hash }) = &role.password.value {
-        out.put_u32_le(*memory_kib);
-        out.put_u32_le(*passes);
+    match role.password.value.as_ref().map(|hash| hash.function) {
+        None => out.put_u8(0),
+        Some(Function::Argon2 { memory_kib, passes }) => {
+            out.put_u8(1);
+            out.put_u32_le(memory_kib);
+            out.put_u32_le(passes);
+        }
+        Some(Function::Bcrypt { cost }) => out.put_slice(&[2, cost]),
+    }
+    if let Some(PasswordHash { salt, hash, .. }) = &role.password.value {
         out.put_slice(salt);
         out.put_slice(hash);
     }
@@ -121,6 +128,7 @@ fn put_role(out: &mut Vec<u8>, role: &Role, put_stamp: impl Fn(&mut Vec<u8>, Sta
             Resource::Table { keyspace, table } => (3, &[keyspace, table]),
             Resource::AllRoles => (4, &[]),
             Resource::Role(role) => (5, &[role]),
+            Resource::AllTables(keyspace) => (6, &[keyspace]),
         };
         out.put_u8(kind);
         names.iter().for_each(|name| put_text(out, name));
@@ -186,7 +194,7 @@ struct Reader<'a>(Cursor<'a>);
 impl<'a> Reader<'a> {
     fn role(&mut self, latest: Stamp) -> Option<Role> {
         let (login, superuser) = (self.flag()?, self.flag()?);
-        let password = Register { at: self.time()?, value: if self.boolean()? { Some(self.hash()?) } else { None } };
+        let password = Register { at: self.time()?, value: self.hash()? };
         let limits = [self.limit()?, self.limit()?, self.limit()?, Register::default(), Register::default()];
         let grants = self.list(|reader| Some((reader.grant()?, reader.stamped_flag(latest)?)))?;
         Some(Role { login, superuser, password, limits, grants, audit: Register::default() })
@@ -201,10 +209,18 @@ impl<'a> Reader<'a> {
         Some(Register { at, value: *Audit::LEVELS.get(usize::from(self.0.u8().ok()?))? })
     }
 
-    fn hash(&mut self) -> Option<PasswordHash> {
-        let (memory_kib, passes) = (self.0.u32().ok()?, self.0.u32().ok()?);
-        let hash = PasswordHash { memory_kib, passes, salt: self.0.array().ok()?, hash: self.0.array().ok()? };
-        (memory_kib <= HASH_MEMORY_KIB_MAX && passes <= HASH_PASSES_MAX).then_some(hash)
+    /// `Some(None)` for a role without a password.
+    fn hash(&mut self) -> Option<Option<PasswordHash>> {
+        let function = match self.0.u8().ok()? {
+            0 => return Some(None),
+            1 => Function::Argon2 {
+                memory_kib: self.0.u32().ok().filter(|it| *it <= HASH_MEMORY_KIB_MAX)?,
+                passes: self.0.u32().ok().filter(|it| *it <= HASH_PASSES_MAX)?,
+            },
+            2 => Function::Bcrypt { cost: self.0.u8().ok().filter(|it| BCRYPT_COSTS.contains(it))? },
+            _ => return None,
+        };
+        Some(Some(PasswordHash { function, salt: self.0.array().ok()?, hash: self.0.array().ok()? }))
     }
 
     fn grant(&mut self) -> Option<Grant> {
@@ -215,6 +231,7 @@ impl<'a> Reader<'a> {
             3 => Resource::Table { keyspace: self.text()?, table: self.text()? },
             4 => Resource::AllRoles,
             5 => Resource::Role(self.text()?),
+            6 => Resource::AllTables(self.text()?),
             _ => return None,
         };
         let id = u128::from_le_bytes(self.0.array().ok()?);

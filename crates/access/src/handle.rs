@@ -126,6 +126,11 @@ impl Access {
         self.0.published.rights.peek().get(role).filter(|principal| principal.can_login).cloned()
     }
 
+    /// Whether a log may show the name in a refused login by password. A name that no role has may be a mistyped password.
+    pub fn may_show(&self, role: &str) -> bool {
+        self.0.published.rights.peek().get(role).is_some()
+    }
+
     /// Nothing can be revoked from `operator`, which therefore needs no lease and can mend a cluster without a majority.
     pub fn check_lease(&self) -> Result<(), AccessError> {
         if self.0.clock.mono() < **self.0.published.lease.peek() { Ok(()) } else { Err(AccessError::Stale) }
@@ -172,7 +177,9 @@ impl Access {
             Resource::Table { keyspace, table } => {
                 schema.resolve(keyspace, table).map_or(Ok(()), |table| check(&table))
             }
-            Resource::Keyspace(keyspace) => schema.tables_of(keyspace).try_for_each(|(_, table)| check(table)),
+            Resource::Keyspace(keyspace) | Resource::AllTables(keyspace) => {
+                schema.tables_of(keyspace).try_for_each(|(_, table)| check(table))
+            }
             _ => schema.tables().try_for_each(|table| check(table)),
         }
     }

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-/// Bytes of a role's name: the bound of a certificate's common name (RFC 5280).
-pub const NAME_BYTES_MAX: usize = 64;
+/// Bytes of a role's name. Names that a secrets manager generates have up to 100.
+pub const NAME_BYTES_MAX: usize = 255;
+/// Bytes of a name before cluster format 7: the bound of a certificate's common name (RFC 5280).
+pub(crate) const PLAIN_NAME_BYTES_MAX: usize = 64;
 
 /// Bytes of a password. A generated passphrase is far shorter.
 pub const PASSWORD_BYTES_MAX: usize = 1_024;
@@ -22,6 +24,8 @@ pub const HASH_PASSES: u32 = 2;
 /// The highest costs of a stored hash, so that no file and no peer can make a login take minutes.
 pub const HASH_MEMORY_KIB_MAX: u32 = 64 << 10;
 pub const HASH_PASSES_MAX: u32 = 8;
+/// Costs of a bcrypt hash. Cassandra's default is 10, and a check at 14 takes about a second.
+pub const BCRYPT_COSTS: std::ops::RangeInclusive<u8> = 4..=14;
 
 /// Verified logins that are remembered, 32 bytes each. Past it all are forgotten, and verified again when they return.
 pub const VERIFIED_MAX: usize = 1 << 16;

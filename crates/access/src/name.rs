@@ -1,11 +1,18 @@
 //! The name of a role.
 
-use crate::{AccessError, limits::NAME_BYTES_MAX};
+use crate::{
+    AccessError,
+    limits::{NAME_BYTES_MAX, PLAIN_NAME_BYTES_MAX},
+};
 use serde::Serialize;
-use std::{borrow::Borrow, fmt, str::FromStr, sync::Arc};
+use std::{
+    borrow::{Borrow, Cow},
+    fmt,
+    str::FromStr,
+    sync::Arc,
+};
 
-/// Letters, digits and `_ - . @`, beginning with a letter, a digit or `_`. Such a name needs no escape in a log line,
-/// a path or a shell.
+/// Any text without control characters, and without white space at its ends. So a name cannot end or reorder a line of a log.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(transparent)]
 pub struct RoleName(Arc<str>);
@@ -22,6 +29,16 @@ impl RoleName {
         &self.0
     }
 
+    /// The name as one word of a shell's command, for advice and for the command log.
+    pub fn quoted(&self) -> Cow<'_, str> {
+        quoted(&self.0)
+    }
+
+    /// Whether nodes before cluster format 7 can store the name.
+    pub(crate) fn is_plain(&self) -> bool {
+        self.0.len() <= PLAIN_NAME_BYTES_MAX && is_word(&self.0)
+    }
+
     pub(crate) fn shared(&self) -> Arc<str> {
         self.0.clone()
     }
@@ -31,14 +48,13 @@ impl FromStr for RoleName {
     type Err = AccessError;
 
     fn from_str(text: &str) -> Result<RoleName, AccessError> {
-        let is_valid = text.len() <= NAME_BYTES_MAX
-            && text.starts_with(|first: char| first.is_ascii_alphanumeric() || first == '_')
-            && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.@".contains(&byte));
-        if is_valid {
+        // The two ranges change the direction of a text.
+        let is_control = |it: char| it.is_control() || matches!(it, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+        if (1..=NAME_BYTES_MAX).contains(&text.len()) && text.trim() == text && !text.contains(is_control) {
             return Ok(RoleName(text.into()));
         }
         Err(AccessError::invalid(format!(
-            "a role's name has 1 to {NAME_BYTES_MAX} letters, digits and _ - . @, and begins with none of - . @; not \"{}\"",
+            "a role's name has 1 to {NAME_BYTES_MAX} bytes, no control character, and no space at its ends; not \"{}\"",
             shown(text)
         )))
     }
@@ -56,7 +72,16 @@ impl fmt::Display for RoleName {
     }
 }
 
+fn is_word(text: &str) -> bool {
+    text.starts_with(|first: char| first.is_ascii_alphanumeric() || first == '_')
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.@".contains(&byte))
+}
+
+pub(crate) fn quoted(text: &str) -> Cow<'_, str> {
+    if is_word(text) { text.into() } else { format!("'{}'", text.replace('\'', r"'\''")).into() }
+}
+
 /// The beginning of a name that a client sent, with control characters escaped.
 pub(crate) fn shown(text: &str) -> String {
-    text.chars().take(2 * NAME_BYTES_MAX).flat_map(char::escape_debug).collect()
+    text.chars().take(NAME_BYTES_MAX).collect::<String>().escape_debug().to_string()
 }

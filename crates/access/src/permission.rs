@@ -1,6 +1,9 @@
 //! Permissions, and the resources on which they are granted. Both are Cassandra's, with two permissions for operators.
 
-use crate::{AccessError, name::shown};
+use crate::{
+    AccessError,
+    name::{quoted, shown},
+};
 use std::{fmt, str::FromStr};
 
 /// The numbers are stored (`docs/format/roles.md`).
@@ -31,9 +34,14 @@ pub enum Resource<Text = String> {
     Everything,
     AllKeyspaces,
     Keyspace(Text),
-    Table { keyspace: Text, table: Text },
+    Table {
+        keyspace: Text,
+        table: Text,
+    },
     AllRoles,
     Role(Text),
+    /// The tables of a keyspace without the keyspace itself. From cluster format 7 on.
+    AllTables(Text),
 }
 
 impl Permission {
@@ -131,7 +139,7 @@ impl<Text: AsRef<str>> Resource<Text> {
         use Permission::{Alter, Authorize, Create, Describe, Drop, Modify, Select, SelectMasked, Unmask};
         let permissions: &[Permission] = match self {
             Resource::Everything => &Permission::ALL,
-            Resource::AllKeyspaces | Resource::Keyspace(_) => {
+            Resource::AllKeyspaces | Resource::Keyspace(_) | Resource::AllTables(_) => {
                 &[Create, Alter, Drop, Select, Modify, Authorize, Unmask, SelectMasked]
             }
             Resource::Table { .. } => &[Alter, Drop, Select, Modify, Authorize, Unmask, SelectMasked],
@@ -149,6 +157,14 @@ impl<Text: AsRef<str>> Resource<Text> {
         self.map(str::to_owned)
     }
 
+    /// As `Display`, with a role's name as one word of a shell's command.
+    pub(crate) fn quoted(&self) -> String {
+        match self.borrowed() {
+            Resource::Role(role) if role.parse::<crate::RoleName>().is_ok() => format!("role {}", quoted(role)),
+            other => other.to_string(),
+        }
+    }
+
     fn map<'a, Other>(&'a self, convert: impl Fn(&'a str) -> Other) -> Resource<Other> {
         match self {
             Resource::Everything => Resource::Everything,
@@ -159,6 +175,7 @@ impl<Text: AsRef<str>> Resource<Text> {
             }
             Resource::AllRoles => Resource::AllRoles,
             Resource::Role(role) => Resource::Role(convert(role.as_ref())),
+            Resource::AllTables(keyspace) => Resource::AllTables(convert(keyspace.as_ref())),
         }
     }
 }
@@ -170,7 +187,8 @@ impl Resource<&str> {
             Resource::Everything => None,
             Resource::AllKeyspaces | Resource::AllRoles => Some(Resource::Everything),
             Resource::Keyspace(_) => Some(Resource::AllKeyspaces),
-            Resource::Table { keyspace, .. } => Some(Resource::Keyspace(keyspace)),
+            Resource::AllTables(keyspace) => Some(Resource::Keyspace(keyspace)),
+            Resource::Table { keyspace, .. } => Some(Resource::AllTables(keyspace)),
             Resource::Role(_) => Some(Resource::AllRoles),
         })
     }
@@ -182,11 +200,21 @@ impl FromStr for Resource {
     /// The words of `Display`. `keyspace` and `table` may be left out.
     fn from_str(text: &str) -> Result<Resource, AccessError> {
         let invalid = || {
-            let forms = "everything, all keyspaces, keyspace NAME, table KEYSPACE.TABLE, all roles or role NAME";
+            let forms = "everything, all keyspaces, keyspace NAME, all tables in KEYSPACE, table KEYSPACE.TABLE, all roles or role NAME";
             AccessError::invalid(format!("a resource is {forms}; not \"{}\"", shown(text)))
         };
         let table =
             |name: &str| name.split_once('.').map(|(keyspace, table)| Resource::Table { keyspace, table }.owned());
+        let is = |word: &str, wanted| word.eq_ignore_ascii_case(wanted);
+        if let Some((_, name)) = text.trim().split_once(char::is_whitespace).filter(|(first, _)| is(first, "role")) {
+            return Ok(Resource::Role(name.trim().into()));
+        }
+        if let [all, tables, within, keyword @ .., name] = &Vec::from_iter(text.split_whitespace())[..]
+            && (is(all, "all") && is(tables, "tables") && is(within, "in"))
+            && (keyword.len() <= 1 && keyword.iter().all(|word| is(word, "keyspace")))
+        {
+            return Ok(Resource::AllTables((*name).into()));
+        }
         let mut words = text.split_whitespace();
         let (Some(first), name, None) = (words.next(), words.next(), words.next()) else { return Err(invalid()) };
         match (first.to_ascii_lowercase().as_str(), name) {
@@ -196,7 +224,6 @@ impl FromStr for Resource {
             ("all", Some(kind)) if kind.eq_ignore_ascii_case("roles") => Ok(Resource::AllRoles),
             ("keyspace", Some(name)) => Ok(Resource::Keyspace(name.into())),
             ("table", Some(name)) => table(name).ok_or_else(invalid),
-            ("role", Some(name)) => Ok(Resource::Role(name.into())),
             _ => Err(invalid()),
         }
     }
@@ -211,6 +238,7 @@ impl<Text: AsRef<str>> fmt::Display for Resource<Text> {
             Resource::Table { keyspace, table } => write!(f, "table {keyspace}.{table}"),
             Resource::AllRoles => f.write_str("all roles"),
             Resource::Role(role) => write!(f, "role {role}"),
+            Resource::AllTables(keyspace) => write!(f, "all tables in {keyspace}"),
         }
     }
 }

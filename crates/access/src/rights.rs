@@ -175,6 +175,11 @@ impl Principal {
 
     /// Whether the role, or one of its roles, has the permission on the resource or on one above it.
     pub fn holds(&self, permission: Permission, resource: Resource<&str>) -> bool {
+        // Whatever is created in a keyspace is a table, or belongs to its tables.
+        let resource = match (permission, resource) {
+            (Permission::Create, Resource::Keyspace(keyspace)) => Resource::AllTables(keyspace),
+            _ => resource,
+        };
         self.is_superuser
             || resource.and_parents().any(|above| self.grants.iter().any(|grants| grants.holds(permission, above)))
     }

@@ -88,9 +88,13 @@ impl Roles {
     pub(crate) fn id_of(&self, resource: &Resource, schema: &Schema) -> Option<u128> {
         match resource {
             Resource::Everything | Resource::AllKeyspaces | Resource::AllRoles => Some(0),
-            Resource::Keyspace(keyspace) => schema.keyspace(keyspace).map(|found| u128::from_be_bytes(found.id.0)),
+            Resource::Keyspace(keyspace) | Resource::AllTables(keyspace) => {
+                let found = schema.keyspace(keyspace).map(|found| u128::from_be_bytes(found.id.0));
+                found.or(is_of_traces(resource).then_some(0))
+            }
             Resource::Table { keyspace, table } => {
-                schema.resolve(keyspace, table).ok().map(|found| u128::from_be_bytes(found.id.0))
+                let found = schema.resolve(keyspace, table).ok().map(|found| u128::from_be_bytes(found.id.0));
+                found.or(is_of_traces(resource).then_some(0))
             }
             Resource::Role(role) => {
                 let entry = self.by_name.get(role.as_str()).filter(|entry| entry.role.is_some())?;
@@ -98,6 +102,16 @@ impl Roles {
             }
         }
     }
+}
+
+/// The first traced request creates the tables of traces, and needs a grant on them. So they take grants before they have an id.
+pub(crate) fn is_of_traces(resource: &Resource) -> bool {
+    matches!(
+        resource.borrowed(),
+        Resource::Keyspace("system_traces")
+            | Resource::AllTables("system_traces")
+            | Resource::Table { keyspace: "system_traces", table: "sessions" | "events" }
+    )
 }
 
 impl Role {
@@ -120,14 +134,14 @@ impl Role {
 }
 
 impl Grant {
-    /// Whether this is the same grant as `present`, from before a `TRUNCATE` of its table.
+    /// Whether this is the same grant as `present`, from before a `TRUNCATE` of its table or before the first trace.
     pub(crate) fn precedes(&self, present: &Grant, schema: &Schema) -> bool {
         let id_now =
             || schema.current(kula_types::TableId(self.id.to_be_bytes())).map(|table| u128::from_be_bytes(table.id.0));
-        matches!(self.resource, Resource::Table { .. })
-            && (&self.resource, self.permission) == (&present.resource, present.permission)
+        (&self.resource, self.permission) == (&present.resource, present.permission)
             && self.id != present.id
-            && id_now() == Some(present.id)
+            && ((self.id == 0 && is_of_traces(&self.resource))
+                || (matches!(self.resource, Resource::Table { .. }) && id_now() == Some(present.id)))
     }
 }
 

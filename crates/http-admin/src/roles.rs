@@ -91,7 +91,7 @@ async fn make(front: &Front, request: &Request<'_>, change: Change) -> Result<Ht
     let Caller { access, principal, address, command, .. } = caller(request)?;
     command.get_or_init(|| change.to_string());
     front.open()?;
-    front.access_log.record_role_change(request.client(), &change, &access.rights());
+    request.receipt.keep(front.access_log.record_role_change(request.client(), &change, &access.rights()));
     access.change(principal, change.clone(), *address, request.head.change_timeout).await?;
     let mut response = HttpResponse::NoContent();
     if let Some(warning) = change.remainder(&access.rights()) {

@@ -63,6 +63,10 @@ impl<'a> AuditRecord<'a> {
         let (method, path, caller) = (self.request.method(), self.request.uri().path(), self.caller.get());
         let is_command = !method.is_safe() && path.starts_with("/v1/") && path != crate::archive::RESTORABLE;
         let described = || Some(response?.extensions().get::<Described>()?.0.clone());
+        let may_show = |role: &&str| {
+            !self.request.headers().contains_key(actix_web::http::header::AUTHORIZATION)
+                || front.access.as_ref().is_some_and(|access| access.may_show(role))
+        };
         let done = || CommandDone {
             command: match caller.and_then(|caller| caller.command.get().cloned()).or_else(described) {
                 Some(command) => command,
@@ -71,7 +75,7 @@ impl<'a> AuditRecord<'a> {
             status,
             code: code.map(|code| code.code),
             from: self.request.peer_addr().map(|address| address.ip().to_string()),
-            role: caller.map(|caller| caller.principal.name().as_str()).or(role).map(str::to_owned),
+            role: caller.map(|caller| caller.principal.name().as_str()).or(role.filter(may_show)).map(str::to_owned),
             trace: Some(front.trace(trace)),
         };
         // Anybody can cause these, so they pass the bound on refusals.

@@ -249,6 +249,11 @@ impl Cluster {
         self.run(async |client| rows(client, query).await).await
     }
 
+    /// As `rows`, for a table that is replicated.
+    pub(crate) async fn replicated_rows(&self, query: &str) -> Result<Vec<Value>, MigrateError> {
+        self.run(async |client| rows_at(client, query, self.contact.consistency).await).await
+    }
+
     /// Changes the schema, and waits until the nodes that answer have the same one.
     pub(crate) async fn define(&self, statement: &str) -> Result<(), MigrateError> {
         self.run(async |client| client.query(statement, &self.options()).await).await?;
@@ -283,7 +288,11 @@ impl Cluster {
 }
 
 async fn rows(client: &Client, query: &str) -> Result<Vec<Value>, ClientError> {
-    let (mut options, mut all) = (Options { consistency: Consistency::One, ..Options::default() }, Vec::new());
+    rows_at(client, query, Consistency::One).await
+}
+
+async fn rows_at(client: &Client, query: &str, consistency: Consistency) -> Result<Vec<Value>, ClientError> {
+    let (mut options, mut all) = (Options { consistency, ..Options::default() }, Vec::new());
     loop {
         let page = client.query(query, &options).await?;
         for row in page.rows().into_iter().flat_map(|rows| rows.iter()) {

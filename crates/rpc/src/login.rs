@@ -130,7 +130,9 @@ impl<'a> Caller<'a> {
                 status,
                 code: Some(problem.code.code),
                 from: Some(self.address.to_string()),
-                role: fact("role").map(str::to_owned),
+                role: fact("role")
+                    .filter(|role| self.principal.is_some() || !self.has_sent_password || access.may_show(role))
+                    .map(str::to_owned),
                 trace: Some(trace.clone()),
             });
         }

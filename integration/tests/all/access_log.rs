@@ -578,7 +578,7 @@ fn standard_output_has_each_line_and_a_reader_that_blocks_stops_neither_requests
     assert!(node.stop().success());
     assert!(sandbox.log().contains("audit_stdout_lost"), "{}", sandbox.log());
     let (stored, printed) = (lines(&folder), std::io::read_to_string(reader).unwrap());
-    let mut printed = json_lines(printed[..printed.rfind('\n').unwrap()].as_bytes());
+    let mut printed = json_lines(&printed.as_bytes()[..printed.rfind('\n').unwrap()]);
     printed.iter_mut().for_each(|line| assert_eq!(line.as_object_mut().unwrap().remove("type").unwrap(), "audit"));
     assert!(stored.len() == 41 && printed.len() > 1 && stored.starts_with(&printed));
 }

@@ -150,7 +150,7 @@ fn a_copy_of_a_table_has_its_columns_masks_and_options_and_neither_its_rows_nor_
 }
 
 fn refuses(cql: &Blocking, text: &str, cause: &str) {
-    let error = cql.query(text).expect_err(text).to_string();
+    let Err(error) = cql.query(text).map_err(|error| error.to_string()) else { panic!("not refused: {text}") };
     assert!(error.contains(cause), "{text}: {error}");
 }
 
@@ -264,6 +264,7 @@ fn spellings_of_earlier_releases_and_values_without_use_are_taken() {
     let times = cql.rows("SELECT dateOf(id), unixTimestampOf(id) FROM kv.t").unwrap();
     assert_eq!(times, [["1970-01-02T00:00:00.000Z", "86400000"]]);
     assert!(cql.query("SELECT dateOf(s) FROM kv.t").is_err());
+    warns(&cql, "SELECT dateOf(id) FROM kv.t", "dateOf");
     script(&cql, r#"INSERT INTO kv.t JSON '{"k": 1, "s": "", "b": "", "d": ""}' DEFAULT UNSET"#);
     assert_eq!(cql.rows("SELECT s, b, d FROM kv.t").unwrap(), [["null"; 3]]);
 

@@ -91,6 +91,7 @@ mod restore_time;
 mod roles;
 mod scale;
 mod scylla_bench;
+mod secrets;
 mod serving;
 mod slow_disk;
 mod start;

@@ -198,7 +198,17 @@ fn a_weight_a_time_limit_and_a_long_setting_wait_until_the_upgrade_is_finalized(
     succeeds(&mut cluster.local("cluster start n1"));
     succeeds(&mut cluster.kula("role create batch --in-flight 8"));
     let long = format!("config set guardrails.partition_denylist={}:7", ["a.t"; 20].join(":7,"));
-    let changes = ["role alter batch --weight 4", "role alter batch --statement-timeout-ms 9", &long];
+    let hashed =
+        "CREATE ROLE app WITH HASHED PASSWORD = '$2a$10$Gpk6AvsosEcy52be2h8BeuLkjq7OMjU0NZQHannoljqRT2xKRCNjm'";
+    let operator = crate::roles::cql(&cluster, None, kula_cql::protocol::Version::V5).unwrap();
+    assert!(operator.query(hashed).unwrap_err().to_string().contains("kula upgrade finalize"));
+    let changes = [
+        "role alter batch --weight 4",
+        "role alter batch --statement-timeout-ms 9",
+        "role create müller",
+        "revoke SELECT on all tables in kv from batch",
+        &long,
+    ];
     changes.iter().for_each(|change| fails_with(&mut cluster.kula(change), &["kula upgrade finalize"]));
     succeeds(&mut cluster.kula("upgrade finalize --yes"));
     changes.iter().for_each(|change| drop(succeeds(&mut cluster.kula(change))));

@@ -21,7 +21,7 @@ use std::{
 };
 
 /// A part of every password here.
-const MARK: &str = "canary-7f3a";
+pub const MARK: &str = "canary-7f3a";
 
 fn password(role: &str) -> String {
     format!("{MARK}-{role}")
@@ -65,7 +65,7 @@ pub fn audit(cluster: &Secure, number: usize, words: &str) -> Vec<Value> {
 }
 
 /// No log and no data file has a password.
-fn assert_no_mark(directory: &Path) {
+pub fn assert_no_mark(directory: &Path) {
     for path in fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()) {
         if path.is_dir() {
             assert_no_mark(&path);
@@ -266,6 +266,14 @@ fn a_creation_that_runs_out_of_time_gives_no_permissions_on_what_was_there_befor
 }
 
 #[test]
+fn a_role_without_monitor_shows_a_table() {
+    let cluster = Secure::up("roles_table_show", 1);
+    set_password(&cluster, "create ann", &password("ann"));
+    let shown = succeeds(&mut as_ann(&cluster, 1, &password("ann"), "table show kv.default"));
+    assert!(shown.contains("\"partition_key\""), "{shown}");
+}
+
+#[test]
 fn a_role_copies_the_definition_only_of_a_table_that_it_may_read() {
     let cluster = Secure::up("roles_like", 1);
     set_password(&cluster, "create ann", &password("ann"));
@@ -397,5 +405,67 @@ fn no_output_of_a_run_has_a_password_a_private_key_or_a_context() {
     for secret in secrets {
         let found = outputs.iter().flat_map(|output| output.lines()).find(|line| line.contains(secret));
         assert_eq!(found, None);
+    }
+}
+
+/// A connection to node 1 without TLS.
+fn plain(cluster: &Secure, user: &str, password: &str) -> Result<Blocking, ClientError> {
+    let credentials = Credentials { tls: None, login: Some(Login { user: user.into(), password: password.into() }) };
+    let config = Config { version: Version::V4, timeout: HANG };
+    Blocking::connect_with(&format!("{}:9042", cluster.0.address_of(1)), config, &credentials)
+}
+
+#[test]
+fn a_team_keeps_its_hash_its_script_and_its_client_without_tls() {
+    let cluster = Secure::up_with("roles_moved", 1, &["cql.tls=optional"]);
+    let operator = cql(&cluster, None, Version::V5).unwrap();
+    let hash = "$2a$10$Gpk6AvsosEcy52be2h8BeuLkjq7OMjU0NZQHannoljqRT2xKRCNjm";
+    for text in [
+        "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}",
+        "CREATE ROLE 'data team'",
+        &format!("CREATE USER 'müller/2' WITH HASHED PASSWORD '{hash}'"),
+        "GRANT 'data team' TO 'müller/2'",
+        "GRANT SELECT ON ALL TABLES IN KEYSPACE shop TO 'data team'",
+        "GRANT SELECT ON KEYSPACE system_traces TO 'data team'",
+        "GRANT EXECUTE ON ALL FUNCTIONS TO 'data team'",
+        "CREATE TABLE shop.later (k int PRIMARY KEY)",
+    ] {
+        operator.query(text).unwrap();
+    }
+    let status = || run(&mut cluster.kula("status")).1;
+    assert!(!status().contains("in the clear"));
+    refused(plain(&cluster, "müller/2", hash), ErrorKind::BadCredentials, "K0151");
+    let app = plain(&cluster, "müller/2", "old secret").unwrap();
+    assert!(app.rows("SELECT * FROM shop.later").unwrap().is_empty());
+    refused(app.query("DROP KEYSPACE shop"), ErrorKind::Unauthorized, "DROP on keyspace shop to 'müller/2'");
+    assert!(status().contains("passwords travel in the clear to n1"));
+    let clients = operator.rows("SELECT username, ssl_enabled FROM system_views.clients").unwrap();
+    assert!(clients.contains(&vec!["müller/2".into(), "false".into()]), "{clients:?}");
+    assert!(clients.contains(&vec!["operator".into(), "true".into()]), "{clients:?}");
+
+    let traced = kula_cql::client::Options { is_traced: true, ..Default::default() };
+    app.run(async |client| client.query("SELECT * FROM shop.later", &traced).await).unwrap();
+    assert_eq!(app.rows("SELECT session_id FROM system_traces.sessions").unwrap().len(), 1);
+    operator.query("REVOKE SELECT ON KEYSPACE system_traces FROM 'data team'").unwrap();
+    refused(app.query("SELECT * FROM system_traces.sessions"), ErrorKind::Unauthorized, "K0152");
+
+    succeeds(&mut cluster.local("cluster down"));
+    succeeds(&mut cluster.local("cluster start n1"));
+    assert!(succeeds(&mut cluster.kula("role show müller/2")).contains("all tables in shop"));
+    wait_for("the login after a restart", HANG, || plain(&cluster, "müller/2", "old secret").is_ok());
+    set_password(&cluster, "alter müller/2", &password("new"));
+    refused(plain(&cluster, "müller/2", "old secret"), ErrorKind::BadCredentials, "K0151");
+    plain(&cluster, "müller/2", &password("new")).unwrap();
+    assert!(!cluster.log(1).contains("Gpk6"));
+}
+
+#[test]
+fn the_cql_port_requires_tls_by_default_and_can_be_without_it() {
+    for (settings, takes_plain) in [(&[][..], false), (&["cql.tls=off"][..], true)] {
+        let cluster = Secure::up_with(&format!("roles_port_{takes_plain}"), 1, settings);
+        set_password(&cluster, "create ann", &password("ann"));
+        assert_eq!(plain(&cluster, "ann", &password("ann")).is_ok(), takes_plain);
+        assert_eq!(cql(&cluster, Some(("ann", &password("ann"))), Version::V5).is_ok(), !takes_plain);
+        assert!(plain(&cluster, "ann", "wrong").is_err());
     }
 }

@@ -251,9 +251,7 @@ impl AccessActor {
         if change.new_audit().is_some() && !self.parts.ring.load().forgets_history() {
             return Err(AccessError::invalid("audits need a newer cluster format; run `kula upgrade finalize` first"));
         }
-        if let Some(name) =
-            change.new_kind_of_limit().filter(|_| !self.parts.ring.load().weighs_roles()).map(|it| it.name())
-        {
+        if let Some(name) = change.part_of_format_7().filter(|_| !self.parts.ring.load().weighs_roles()) {
             return Err(AccessError::invalid(format!(
                 "{name} needs a newer cluster format; run `kula upgrade finalize` first"
             )));

@@ -100,6 +100,24 @@ impl Node {
 }
 
 #[test]
+fn a_permission_on_all_tables_reaches_every_table_and_not_the_keyspace() {
+    let node = Node::new(&["create ann", "grant ALL on all tables in kv to ann"]);
+    assert!(node.may("ann", "DROP", "kv.later") && node.may("ann", "CREATE", "kv"));
+    for (permission, resource) in [("DROP", "kv"), ("ALTER", "kv"), ("AUTHORIZE", "kv"), ("SELECT", "other.default")] {
+        assert!(!node.may("ann", permission, resource), "{permission} {resource}");
+    }
+    assert_eq!(crate::form::decode(&crate::form::encode(&node.roles)).as_ref(), Some(&node.roles));
+    assert_eq!(node.roles.pruned(&node.schema), None);
+}
+
+#[test]
+fn a_name_may_be_any_text_that_cannot_disturb_a_line() {
+    let is_name = |text: &str| text.parse::<crate::RoleName>().is_ok();
+    assert_eq!(["data team", "müller", "-x", "a:b/c", &"x".repeat(255)].map(is_name), [true; 5]);
+    assert_eq!(["", "a\nb", " a", "a\u{a0}", "a\u{202e}b", "a\u{1b}[2J", &"ü".repeat(128)].map(is_name), [false; 7]);
+}
+
+#[test]
 fn a_permission_holds_below_its_resource_and_for_members_of_its_role() {
     let node = Node::new(&[
         "create staff",

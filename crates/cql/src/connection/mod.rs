@@ -19,3 +19,4 @@ mod tls;
 
 pub use server::{Bounds, Closer, CqlServer, Spawn, spawn};
 pub use service::{RequestHandler, Service, Session};
+pub use tls::{PortTls, TlsMode};

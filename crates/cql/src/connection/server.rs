@@ -11,7 +11,6 @@ use crate::protocol::Event;
 use kula_actor::{ActorThread, ChildSpec, MailboxConfig, OnPanic, Registry, child};
 use kula_net::Listener;
 use kula_resources::{ClientMemory, Slots};
-use kula_tls::NodeTls;
 use slog::Logger;
 use std::{
     collections::BTreeSet,
@@ -32,8 +31,7 @@ pub struct Bounds {
 pub struct Spawn {
     /// The open port: the start of the node must fail if it is taken.
     pub listener: Box<dyn Listener>,
-    /// With it, the port speaks only TLS.
-    pub tls: Option<NodeTls>,
+    pub tls: Option<super::PortTls>,
     pub bounds: Bounds,
     pub service: Arc<dyn Service>,
     /// One worker runs on each. Connections are spread over them.

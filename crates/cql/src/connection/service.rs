@@ -63,6 +63,7 @@ pub struct Session {
     pub client: SocketAddr,
     /// The certificate that the client presented, which is verified.
     pub certificate: Option<ClientCertificate>,
+    pub is_encrypted: bool,
     pub version: Version,
     /// The keyspace of the last `USE` that was answered.
     pub keyspace: Option<Arc<str>>,
@@ -73,6 +74,13 @@ pub struct Session {
 impl Session {
     /// Before the first message. An error that comes earlier travels in the latest version.
     pub(super) fn new(client: SocketAddr) -> Self {
-        Session { client, certificate: None, version: Version::V5, keyspace: None, options: BTreeMap::new() }
+        Session {
+            client,
+            certificate: None,
+            is_encrypted: false,
+            version: Version::V5,
+            keyspace: None,
+            options: BTreeMap::new(),
+        }
     }
 }

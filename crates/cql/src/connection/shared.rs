@@ -5,7 +5,6 @@ use crate::protocol::Event;
 use kula_actor::{Gauge, LineBudget, Registry};
 use kula_net::{Listener, Socket};
 use kula_resources::{Cut, Slots};
-use kula_tls::NodeTls;
 use kula_types::{Map, Mono};
 use slog::{Logger, debug, info, warn};
 use std::{
@@ -23,7 +22,7 @@ pub struct Shared {
     pub port: Mutex<Box<dyn Listener>>,
     /// Number of the worker that accepts the next connection.
     pub turn: AtomicUsize,
-    pub tls: Option<NodeTls>,
+    pub tls: Option<super::PortTls>,
     pub log: Logger,
     service: Arc<dyn Service>,
     registry: Registry,
@@ -47,7 +46,7 @@ pub struct Registration {
 impl Shared {
     pub fn new(
         port: Box<dyn Listener>,
-        tls: Option<NodeTls>,
+        tls: Option<super::PortTls>,
         service: Arc<dyn Service>,
         slots: Arc<Slots<Share>>,
         registry: Registry,
@@ -81,7 +80,16 @@ impl Shared {
         if self.is_stopping() {
             outbox.stop();
         }
-        let accepted = Accepted { socket, client, certificate: None, slot, outbox, service: self.service.clone() };
+        let accepted = Accepted {
+            socket,
+            client,
+            certificate: None,
+            is_encrypted: false,
+            first: None,
+            slot,
+            outbox,
+            service: self.service.clone(),
+        };
         (accepted, cut, Registration { number, shared: self.clone() })
     }
 

@@ -96,6 +96,9 @@ pub struct Accepted {
     pub socket: Socket,
     pub client: SocketAddr,
     pub certificate: Option<ClientCertificate>,
+    pub is_encrypted: bool,
+    /// The byte that was read to tell a plain client from one with TLS.
+    pub first: Option<u8>,
     pub slot: Slot<Share>,
     pub outbox: Arc<Outbox>,
     pub service: Arc<dyn Service>,
@@ -103,18 +106,20 @@ pub struct Accepted {
 
 impl ConnectionTask {
     pub fn new(accepted: Accepted) -> Self {
-        let Accepted { socket, client, certificate, slot, outbox, service } = accepted;
+        let Accepted { socket, client, certificate, is_encrypted, first, slot, outbox, service } = accepted;
         let now = Instant::now();
+        // A client that has not logged in must not make the node keep or decompress large requests.
+        let mut decoder = EnvelopeDecoder::of_requests(limits::SMALL_BYTES);
+        first.into_iter().for_each(|byte| decoder.extend(&[byte]));
         ConnectionTask {
             socket,
-            // A client that has not logged in must not make the node keep or decompress large requests.
-            decoder: EnvelopeDecoder::of_requests(limits::SMALL_BYTES),
+            decoder,
             encoder: EnvelopeEncoder::default(),
             output: Output::default(),
             has_large_buffers: false,
             sending: Vec::new(),
             encoded: Vec::new(),
-            machine: Machine::new(Session { certificate, ..Session::new(client) }),
+            machine: Machine::new(Session { certificate, is_encrypted, ..Session::new(client) }),
             service,
             handler: None,
             outbox,

@@ -1,4 +1,4 @@
-//! Valid statements that ask for what every role has already, or for permissions on a view. They are checked like a change, and change nothing.
+//! Valid statements that ask for what every role has already, or for permissions on a view, a function or an MBean. They are checked like a change, and change nothing.
 
 use crate::{
     definitions::{Definitions, Source},
@@ -72,6 +72,19 @@ impl Idle {
         })
     }
 
+    /// A grant or revocation on functions or MBeans.
+    pub(super) fn on_functions(role: RoleName) -> Idle {
+        let why = "Kula has no user-defined functions and no MBeans, and every role may call the built-in functions";
+        Idle {
+            command: format!("GRANT or REVOKE ON functions or MBeans for {}", role.quoted()),
+            role,
+            permission: Permission::Authorize,
+            resource: Resource::Everything,
+            is_conditional: false,
+            warning: format!("this statement has no effect: {why}"),
+        }
+    }
+
     /// Returns the warning for the client, or the refusal that a change would have met.
     pub fn check(&self, by: &Principal, rights: &Rights) -> Result<String, AccessError> {
         by.decide(self.permission, self.resource.borrowed())?;
@@ -87,7 +100,7 @@ impl Idle {
 /// The keyspace of a resource whose rows are computed. Traces are stored, and take grants as other tables do.
 fn system_keyspace(resource: &Resource) -> Option<&'static str> {
     let is_named = |table: &&crate::system::SystemTable| match resource.borrowed() {
-        Resource::Keyspace(keyspace) => table.keyspace == keyspace,
+        Resource::Keyspace(keyspace) | Resource::AllTables(keyspace) => table.keyspace == keyspace,
         Resource::Table { keyspace, table: name } => table.keyspace == keyspace && table.name == name,
         _ => false,
     };

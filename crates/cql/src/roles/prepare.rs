@@ -11,6 +11,11 @@ use kula_access::{
 
 /// `keyspace` is the one in use.
 pub fn prepare(command: &RoleCommand, keyspace: Option<&str>) -> Result<Plan, Refusal> {
+    if let RoleCommand::Grant { privilege, role } | RoleCommand::Revoke { privilege, role } = command
+        && let syntax::Privilege::Permissions { on: syntax::Resource::Other, .. } = privilege
+    {
+        return Ok(Plan::Idle(Idle::on_functions(name(role)?)));
+    }
     let plan = plan(command, keyspace)?;
     let Plan::Change { change, is_conditional } = &plan else { return Ok(plan) };
     let has_options = matches!(command, RoleCommand::Alter { options, .. } if !options.is_empty());
@@ -60,7 +65,7 @@ fn role_options(options: &[RoleOption]) -> Result<RoleOptions, Refusal> {
     for option in options {
         let (at, outcome) = match option {
             RoleOption::Named(option) => (option.name.at, set_option(&mut all, option)),
-            RoleOption::HashedPassword(at) => (*at, Err(Reason::NotThere { feature: "hashed passwords" })),
+            RoleOption::HashedPassword(option) => (option.name.at, set_hash(&mut all, option)),
             RoleOption::Access(at) => {
                 (*at, Err(Reason::NotThere { feature: "roles for some data centres or networks" }))
             }
@@ -68,6 +73,18 @@ fn role_options(options: &[RoleOption]) -> Result<RoleOptions, Refusal> {
         outcome.map_err(|reason| Refusal::at(at, reason))?;
     }
     Ok(all)
+}
+
+fn set_hash(all: &mut RoleOptions, TableOption { name, value }: &TableOption) -> Result<(), Reason> {
+    let form = |problem: &str| Err(Reason::OptionForm { problem: problem.into() });
+    match (&*name.text, value) {
+        _ if all.password.is_some() => form("option password stands twice"),
+        ("password", OptionValue::Constant(value, _)) if value.kind == ConstantKind::String => {
+            all.password = Some(Some(Password::hashed(&value.text).map_err(invalid)?));
+            Ok(())
+        }
+        _ => form("HASHED stands before PASSWORD = 'text'"),
+    }
 }
 
 fn set_option(all: &mut RoleOptions, TableOption { name, value }: &TableOption) -> Result<(), Reason> {
@@ -130,10 +147,7 @@ fn resource(resource: &syntax::Resource, in_use: Option<&str>) -> Result<Resourc
         }
         syntax::Resource::AllRoles => Resource::AllRoles,
         syntax::Resource::Role(role) => Resource::Role(role.text.to_string()),
-        // Unlike a grant on the keyspace, this one gives no right to alter or drop the keyspace itself.
-        syntax::Resource::AllTables(_) => {
-            return Err(Reason::NotThere { feature: "permissions on ALL TABLES, beside those on a KEYSPACE," }.into());
-        }
+        syntax::Resource::AllTables(keyspace) => Resource::AllTables(keyspace.text.to_string()),
         syntax::Resource::Other => {
             return Err(Reason::NotThere { feature: "permissions on functions and MBeans" }.into());
         }

@@ -29,7 +29,6 @@ use kula_gossip::{FactKey, GossipEvent};
 use kula_net::Listener;
 use kula_ring::RingChanged;
 use kula_schema::Eras;
-use kula_tls::NodeTls;
 use kula_transport::LinkEvent;
 use kula_types::{Map, NodeId};
 use std::{
@@ -44,7 +43,7 @@ pub struct Spawn {
     /// The open port, and its number.
     pub listener: Box<dyn Listener>,
     pub port: u16,
-    pub tls: Option<NodeTls>,
+    pub tls: Option<connection::PortTls>,
     pub bounds: Bounds,
     /// One worker runs on each. The first also runs `ClusterActor`.
     pub threads: Vec<ActorThread>,
@@ -82,7 +81,7 @@ pub struct Handles {
 pub fn spawn(spawn: Spawn, registry: &Registry) -> Result<(Handles, Vec<ChildSpec>), EntropyError> {
     let Spawn { parts, listener, port, tls, bounds, threads } = spawn;
     let (thread, log) = (threads[0].clone(), parts.log.clone());
-    let shared = Arc::new(Shared::new(parts, tls.is_some(), registry)?);
+    let shared = Arc::new(Shared::new(parts, registry)?);
     let clients = shared.clients.clone();
     let service = Arc::new(StatementService(shared.clone()));
     let (server, workers) =

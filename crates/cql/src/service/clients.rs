@@ -18,7 +18,6 @@ use std::{
 };
 
 pub struct Clients {
-    is_encrypted: bool,
     needs_login: bool,
     /// By their numbers. Bounded by the connections that the node admits.
     open: Mutex<BTreeMap<u64, Arc<Client>>>,
@@ -39,9 +38,9 @@ pub struct Client {
 }
 
 impl Clients {
-    pub fn new(is_encrypted: bool, needs_login: bool, seed: [u8; 32]) -> Clients {
+    pub fn new(needs_login: bool, seed: [u8; 32]) -> Clients {
         let id_key = blake3::derive_key("kula statement ids", &seed);
-        Clients { is_encrypted, needs_login, open: Mutex::default(), opened: AtomicU64::new(0), id_key }
+        Clients { needs_login, open: Mutex::default(), opened: AtomicU64::new(0), id_key }
     }
 
     pub fn add(&self, session: &Session) -> Arc<Client> {
@@ -87,7 +86,7 @@ impl Clients {
             .optional_text("keyspace_name", keyspace.lock().unwrap_or_else(PoisonError::into_inner).as_ref())
             .int("protocol_version", session.version.number().into())
             .count("request_count", requests.load(Relaxed))
-            .boolean("ssl_enabled", self.is_encrypted)
+            .boolean("ssl_enabled", session.is_encrypted)
             .optional_text("username", role.get().map(String::as_str).or((!self.needs_login).then_some("anonymous")))
             .finish()
     }
@@ -96,6 +95,11 @@ impl Clients {
 impl CqlClients for Clients {
     fn count(&self) -> u64 {
         self.open.lock().unwrap_or_else(PoisonError::into_inner).len() as u64
+    }
+
+    fn plain_logins(&self) -> u64 {
+        let open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        open.values().filter(|client| !client.session.is_encrypted && client.role.get().is_some()).count() as u64
     }
 
     fn list(&self) -> Vec<ClientGroup> {
@@ -107,7 +111,7 @@ impl CqlClients for Clients {
             identity.application = session.options.get("APPLICATION_NAME").cloned();
             identity.role = client.role.get().cloned();
             identity.protocol = session.version.number();
-            identity.is_encrypted = self.is_encrypted;
+            identity.is_encrypted = session.is_encrypted;
             ClientGroup::of_connection(identity, client.requests.load(Relaxed))
         };
         self.all().iter().map(group).collect()

@@ -124,6 +124,7 @@ impl RequestHandler for Handler {
                 Err(error) => {
                     let role =
                         if let AccessError::WrongPassword { role } = &error { Some(role.as_str()) } else { None };
+                    let role = role.filter(|role| access.may_show(role));
                     if error.code().status == Some(401) {
                         Origin { shared: &connection.shared, address, role }
                             .report(Some(error.code()), || "CQL login".into());

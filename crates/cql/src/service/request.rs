@@ -220,6 +220,14 @@ impl Request {
         self.warnings.borrow_mut().push(text);
     }
 
+    /// The statements of a batch may all have the same warning.
+    #[inline]
+    fn warn_once(&self, text: Option<&str>) {
+        if let Some(text) = text.filter(|text| !self.warnings.borrow().iter().any(|it| it == text)) {
+            self.warn(text.into());
+        }
+    }
+
     pub(super) fn sender(&self) -> Sender {
         kula_access::sender(self.principal(), self.client.ip())
     }
@@ -328,6 +336,7 @@ impl Request {
         data_use::record(&self.shared().parts.access_log, self.as_client(), statement, &self.receipt)
             .map_err(|it| self.refusal(&it))?;
         self.table.set(timing::table_of(statement));
+        self.warn_once(statement.warning);
         let timed = Timed::begin(self, &**statement, false);
         let is_read = matches!(statement.plan, Plan::Select(_));
         let reader = poll_fn(|cx| Poll::Ready(is_read.then(|| cx.waker().clone()))).await;
@@ -630,6 +639,7 @@ impl Request {
             for sent in run.iter().filter(|_| !plan.timeouts.is_empty()) {
                 timeout = timeout.into_iter().chain(statement.timeout(&bind(&statement, &sent.values)?)?).min();
             }
+            self.warn_once(statement.warning);
             runs.push((statement, run));
         }
         let distinct = runs.iter().map(|(statement, _)| &**statement);

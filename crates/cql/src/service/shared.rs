@@ -83,11 +83,11 @@ pub struct Shared {
 }
 
 impl Shared {
-    pub fn new(parts: Parts, is_encrypted: bool, registry: &Registry) -> Result<Shared, EntropyError> {
+    pub fn new(parts: Parts, registry: &Registry) -> Result<Shared, EntropyError> {
         let (mut process, mut seed) = ([0; 16], [0; 32]);
         parts.entropy.fill(&mut process)?;
         parts.entropy.fill(&mut seed)?;
-        let clients = Arc::new(Clients::new(is_encrypted, parts.access.is_some(), seed));
+        let clients = Arc::new(Clients::new(parts.access.is_some(), seed));
         Ok(Shared {
             metrics: Metrics::new(registry),
             clients,

@@ -41,6 +41,7 @@ fn resource_name(resource: &Resource) -> String {
         Resource::AllKeyspaces => "data".into(),
         Resource::Keyspace(keyspace) => format!("data/{keyspace}"),
         Resource::Table { keyspace, table } => format!("data/{keyspace}/{table}"),
+        Resource::AllTables(keyspace) => format!("data/{keyspace}/*"),
         Resource::AllRoles => "roles".into(),
         Resource::Role(role) => format!("roles/{role}"),
     }

@@ -19,12 +19,12 @@ pub const GROUPS: &[Group] = &[
     Group { title: "Control access", commands: &["role", "grant", "revoke", "cert"] },
     Group {
         title: "Monitor",
-        commands: &["status", "health", "top", "queries", "ring", "hints", "lost", "actors", "log"],
+        commands: &["status", "health", "top", "queries", "ring", "hints", "lost", "actors", "log", "audit"],
     },
     Group { title: "Change the cluster", commands: &["plan", "autoscale", "upgrade", "ok-to-stop", "rollout"] },
     Group {
         title: "Maintain data",
-        commands: &["repair", "flush", "compact", "scrub", "snapshot", "backup", "task", "rate", "sstable"],
+        commands: &["repair", "flush", "compact", "scrub", "snapshot", "backup", "task", "rate", "sstable", "encrypt"],
     },
     Group { title: "Other tools", commands: &["explain", "bench", "sim", "completions", "manual"] },
 ];

@@ -33,6 +33,9 @@ pub enum Migrate {
         /// Copy no data, so that applications can begin to write to both clusters
         #[arg(long)]
         schema_only: bool,
+        /// Also copy all roles with their passwords, memberships and grants. Needs a superuser on both sides
+        #[arg(long, conflicts_with = "to")]
+        roles: bool,
     },
     /// Compare values, timestamps and expiries in both clusters, count every row, and name those that differ
     Verify {

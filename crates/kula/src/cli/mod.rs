@@ -1,5 +1,6 @@
 //! The command line: what is there today, and nothing else.
 
+mod audit;
 mod autoscale;
 mod backup;
 mod bench;
@@ -7,6 +8,7 @@ mod cert;
 mod changes;
 mod cluster;
 mod cql;
+mod encrypt;
 pub mod groups;
 mod import;
 mod incidents;
@@ -23,6 +25,7 @@ mod tools;
 mod upgrade;
 mod versions;
 
+pub use audit::Audit;
 pub use autoscale::Autoscale;
 pub use backup::{Backup, BenchBackup, Follow, KeyChanges, OfBackup, RestoreTable, StoreOptions};
 pub use bench::{
@@ -34,6 +37,7 @@ pub use cert::{CERTS, Cert, CertCommand, CertRequest, CertServe, Holder, Rotatio
 pub use changes::Changes;
 pub use cluster::{ChosenNodes, Cluster, ClusterCommand, DIRECTORY};
 pub use cql::Cql;
+pub use encrypt::Encrypt;
 pub use import::{Export, Import};
 pub use incidents::{ConfigSet, ConfigUnset, OnNodes, Queries, QueriesCommand};
 pub use load::{BenchLoad, LoadOperation, LoadProtocol, LoadShape};
@@ -156,6 +160,7 @@ pub enum Command {
     /// Show the actors of the node and their mailboxes; tap or restart one
     Actors(Actors),
     Queries(Queries),
+    Audit(Audit),
     /// Follow the events of all nodes, and change log levels
     #[command(subcommand)]
     Log(Log),
@@ -208,6 +213,7 @@ pub enum Command {
     /// Read SSTables without a node: a snapshot, a data directory that no node uses, or a single one
     #[command(subcommand)]
     Sstable(Sstable),
+    Encrypt(Encrypt),
     Cert(Cert),
     /// Check, show and explain the configuration
     #[command(subcommand)]
@@ -511,7 +517,7 @@ pub enum Table {
     },
     /// List the tables of every keyspace
     List,
-    /// Show one table
+    /// Show one table: columns, indexes and options on a terminal, and JSON elsewhere
     Show {
         #[arg(value_name = "KEYSPACE.TABLE")]
         name: String,

@@ -68,7 +68,7 @@ pub struct RoleSettings {
 #[command(
     after_help = "PERMISSION: CREATE, ALTER, DROP, SELECT, MODIFY, AUTHORIZE, DESCRIBE, MONITOR, OPERATE, UNMASK or SELECT_MASKED;\n\
 several with commas; ALL\n\
-RESOURCE:   everything, all keyspaces, [keyspace] NAME, [table] KEYSPACE.TABLE, all roles, role NAME\n\n\
+RESOURCE:   everything, all keyspaces, [keyspace] NAME, all tables in KEYSPACE, [table] KEYSPACE.TABLE, all roles, role NAME\n\n\
 Examples:\n  kula grant SELECT,MODIFY on shop to app\n  kula grant staff to alice\n  kula revoke MONITOR on everything from alice"
 )]
 pub struct Grant {

@@ -1,6 +1,7 @@
 //! The commands, one file a family.
 
 mod admin;
+mod audit;
 mod autoscale;
 mod backup;
 mod bench;
@@ -13,6 +14,7 @@ mod decrypting;
 pub mod demo;
 mod dev;
 mod doctor;
+mod encrypt;
 mod explain;
 mod health;
 mod issuer;
@@ -77,6 +79,7 @@ pub fn run(arguments: &Arguments) -> Result<Verdict, Failure> {
         Command::Hints(hints) => views::hints(hints, global),
         Command::Actors(actors) => views::actors(actors, global),
         Command::Queries(queries) => queries::run(queries, global),
+        Command::Audit(audit) => audit::run(audit, global),
         Command::Log(log) => log::run(log, global),
         Command::Rate { settings } => rate::run(settings, global),
         Command::Keyspace(keyspace) => admin::keyspace(keyspace, global),
@@ -97,6 +100,7 @@ pub fn run(arguments: &Arguments) -> Result<Verdict, Failure> {
         Command::Task(task) => tasks::run(task, global),
         Command::Backup(backup) => backup::run(backup, global),
         Command::Sstable(sstable) => sstable::run(sstable, global),
+        Command::Encrypt(encrypt) => encrypt::run(encrypt, global),
         Command::Config(config) => config::run(config, global),
         Command::Explain { code, key: None, .. } => explain::run(code),
         Command::Explain { code, key: Some(key), table } if code == "tombstone" => kv::tombstone(table, key, global),

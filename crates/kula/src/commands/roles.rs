@@ -8,6 +8,7 @@ use crate::{
     print,
 };
 use kula_access::{Limit, RoleName};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Map, Value, json};
 use std::io::{IsTerminal, stdin};
 
@@ -83,7 +84,8 @@ fn send(Grant { words }: &Grant, verb: &str, direction: &str, global: &Global) -
 
 fn path(name: &str) -> Result<String, Failure> {
     let name = name.parse::<RoleName>().map_err(|error| Failure::Usage(error.to_string()))?;
-    Ok(format!("/v1/roles/{name}"))
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'_').remove(b'-').remove(b'.').remove(b'@');
+    Ok(format!("/v1/roles/{}", utf8_percent_encode(name.as_str(), ESCAPED)))
 }
 
 /// The settings that were given, as the node takes them.

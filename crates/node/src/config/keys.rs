@@ -253,6 +253,11 @@ pub const KEYS: &[Key] = &[
         "Whether a page of a long filter ends early for drivers too, even without a row. The Java and Node.js drivers then lose rows.",
     ),
     text(
+        "cql.tls",
+        "required",
+        "TLS on the CQL port of a node with tls.certs: required, optional or off. Clients without it send passwords and rows in the clear.",
+    ),
+    text(
         "cql.statement_timeout",
         "off",
         "Longest time of a CQL read or write, or of one page, whatever its USING TIMEOUT says; or off. A role can have its own.",
@@ -467,6 +472,16 @@ pub const KEYS: &[Key] = &[
         "encryption.allow_plain",
         "false",
         "Whether a node with encryption.key serves a data directory that was created without encryption, and whether a node without one may join encrypted nodes.",
+    ),
+    boolean(
+        "encryption.allow_core_dumps",
+        "false",
+        "Whether an encrypted node may make a core dump, which has its keys and rows in the clear.",
+    ),
+    boolean(
+        "audit.stdout",
+        "false",
+        "Whether each line of the audit also goes to standard output, for a collector of container logs.",
     ),
     text("audit.directory", "", "The directory of the audit files. Without it, audit in the data directory."),
     number(

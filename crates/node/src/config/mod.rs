@@ -106,6 +106,7 @@ pub struct CqlSection {
     pub short_pages: bool,
     #[serde(with = "kula_types::span::or_off")]
     pub statement_timeout: Option<Duration>,
+    pub tls: kula_cql::connection::TlsMode,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

@@ -11,6 +11,8 @@ use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 pub(crate) struct NodeLoad {
     pub(super) clients: Vec<ClientLoad>,
     pub(super) avoided: Vec<NodeId>,
+    /// As `CqlClients::plain_logins`.
+    pub(super) plain_logins: u64,
 }
 
 #[derive(Default, Serialize, Deserialize)]

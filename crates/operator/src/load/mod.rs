@@ -67,7 +67,16 @@ impl Operator {
             let (name, code) = (self.name_of(node), codes::MEMBER_AVOIDED.code);
             format!("{name} answers late, so the reads of {} avoid it ({code})", listed(&by))
         });
-        view::overload(nodes.values()).into_iter().chain(avoided).collect()
+        view::overload(nodes.values()).into_iter().chain(avoided).chain(self.plain_logins_warning(&nodes)).collect()
+    }
+
+    fn plain_logins_warning(&self, nodes: &BTreeMap<NodeId, NodeLoad>) -> Option<String> {
+        let at = nodes.iter().filter(|(_, load)| load.plain_logins > 0).map(|(node, _)| self.name_of(*node));
+        let (at, count) = (Vec::from_iter(at), nodes.values().map(|load| load.plain_logins).sum::<u64>());
+        let next = "system_views.clients and the operations page show these clients";
+        (count > 0).then(|| {
+            format!("passwords travel in the clear to {} (CQL connections without TLS: {count}); {next}", listed(&at))
+        })
     }
 
     /// Ages the turns' counts, and logs an overload. Returns whether one busy client is alone at this node.
@@ -95,7 +104,7 @@ impl Operator {
     }
 
     pub(crate) async fn own_load(&self) -> NodeLoad {
-        NodeLoad { avoided: self.avoided().await, ..self.load_of_clients() }
+        NodeLoad { avoided: self.avoided().await, plain_logins: self.sources.plain_logins(), ..self.load_of_clients() }
     }
 
     async fn loads_of_members(&self, timeout: Duration) -> BTreeMap<NodeId, NodeLoad> {
@@ -116,7 +125,7 @@ impl Operator {
         let schema = self.parts().schema.load();
         let (flows, span) = self.parts().registry.turns().loads(self.clock().mono());
         let name = |table| schema.table(table).map(|table| format!("{}.{}", table.keyspace, table.name));
-        NodeLoad { clients: ClientLoad::of(flows, span, name), avoided: Vec::new() }
+        NodeLoad { clients: ClientLoad::of(flows, span, name), ..NodeLoad::default() }
     }
 
     /// The slow members of this data centre. If all are slow, the cause lies elsewhere, and reads cannot avoid them.

@@ -112,7 +112,7 @@ mod tests {
     }
 
     fn node(clients: Vec<ClientLoad>) -> NodeLoad {
-        serde_json::from_slice(&serde_json::to_vec(&NodeLoad { clients, avoided: Vec::new() }).unwrap()).unwrap()
+        serde_json::from_slice(&serde_json::to_vec(&NodeLoad { clients, ..NodeLoad::default() }).unwrap()).unwrap()
     }
 
     #[test]

@@ -54,7 +54,8 @@ pub enum RoleCommand<'a> {
 pub enum RoleOption<'a> {
     /// `LOGIN = true`, `PASSWORD = '..'`, `OPTIONS = {..}`.
     Named(TableOption<'a>),
-    HashedPassword(Offset),
+    /// The option after `HASHED`.
+    HashedPassword(TableOption<'a>),
     /// `ACCESS TO DATACENTERS ..` or `ACCESS FROM CIDRS ..`, with a list and not `ALL`.
     Access(Offset),
 }

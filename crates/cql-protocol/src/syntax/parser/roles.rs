@@ -103,7 +103,10 @@ impl<'a> Parser<'a> {
             let is_hashed = self.eat_keyword(Keyword::Hashed);
             self.expect_keyword(Keyword::Password)?;
             let password = named("password", ConstantKind::String, self.string("a password in a string")?, at);
-            options.push(if is_hashed { RoleOption::HashedPassword(at) } else { password });
+            options.push(match password {
+                RoleOption::Named(option) if is_hashed => RoleOption::HashedPassword(option),
+                clear => clear,
+            });
         }
         let is_superuser = self.eat_keyword(Keyword::Superuser);
         if is_superuser || self.eat_keyword(Keyword::NoSuperuser) {
@@ -132,7 +135,7 @@ impl<'a> Parser<'a> {
         }
         let is_hashed = self.eat_keyword(Keyword::Hashed);
         let option = self.option()?;
-        Ok(Some(if is_hashed { RoleOption::HashedPassword(at) } else { RoleOption::Named(option) }))
+        Ok(Some(if is_hashed { RoleOption::HashedPassword(option) } else { RoleOption::Named(option) }))
     }
 
     /// Permissions or a role, and the word `TO` or `FROM`.

@@ -2,6 +2,7 @@
 
 mod check;
 mod report;
+mod roles;
 
 use super::{admin::confirm, backup::ProgressLine, cql::address, transfer::many};
 use crate::{
@@ -11,8 +12,11 @@ use crate::{
     print,
 };
 use anyhow::Context;
+use futures::future::OptionFuture;
 use kula_cql::protocol::Consistency;
-use kula_migrate::{Cause, Choice, Cluster, Contact, Mend, MigrateError, Migration, Observer, Outcome, Progress};
+use kula_migrate::{
+    Cause, Choice, Cluster, Contact, Mend, MigrateError, Migration, Observer, Outcome, Progress, Roles,
+};
 use kula_operator::{Code, codes};
 use kula_tls::{Credentials, Login};
 use kula_types::span::{in_words, millis};
@@ -36,8 +40,8 @@ pub fn run(command: &Migrate, global: &Global) -> Result<Verdict, Failure> {
                 let choice = Choice { tables: tables.clone(), is_unmasked: *unmasked };
                 check::run(from, keyspace.as_deref(), &choice, kula, clusters, global).await
             }
-            Migrate::Copy { of, schema_only } => {
-                between(of, kula?, async |migration| copy(migration, of, *schema_only, global).await).await
+            Migrate::Copy { of, schema_only, roles } => {
+                between(of, kula?, async |migration| copy(migration, of, (*schema_only, *roles), global).await).await
             }
             Migrate::Verify { of, fix, overwrite } => {
                 if *overwrite {
@@ -85,23 +89,36 @@ async fn between(
     work(migration).await.map(|()| Verdict::Ok)
 }
 
-async fn copy(migration: Migration<'_>, of: &Between, is_schema_only: bool, global: &Global) -> Result<(), Failure> {
+async fn copy(
+    migration: Migration<'_>,
+    of: &Between,
+    (is_schema_only, has_roles): (bool, bool),
+    global: &Global,
+) -> Result<(), Failure> {
+    // The roles come before the data, so that a missing permission shows at once and not after hours.
+    let roles = if has_roles { Some(Roles::read(migration.source).await?) } else { None };
+    let tables = if is_schema_only || has_roles { migration.copy_schema().await? } else { 0 };
+    let roles = OptionFuture::from(roles.as_ref().map(|it| it.copy_to(migration.target))).await.transpose()?;
+    let show_with_roles = |mut facts: serde_json::Value, mut text: String| {
+        if let Some(roles) = &roles {
+            facts["roles"] = json!(roles);
+            text = format!("{}\n{text}", roles::report(roles));
+        }
+        show(global, &facts, &text);
+    };
     if is_schema_only {
-        let tables = migration.copy_schema().await?;
-        show(
-            global,
-            &json!({ "tables": tables }),
-            &format!("the target has the schema of {} (tables: {tables})", of.keyspace),
-        );
-        return Ok(());
+        let text = format!("the target has the schema of {} (tables: {tables})", of.keyspace);
+        show_with_roles(json!({ "tables": tables }), text);
+        return roles.as_ref().map_or(Ok(()), roles::check);
     }
     let outcome = migration.copy().await?;
-    show(global, &json!(outcome), &report::of_copy(&outcome, &of.keyspace));
+    show_with_roles(json!(outcome), report::of_copy(&outcome, &of.keyspace));
     is_read(&outcome, "the same command then reads only what is left")?;
     if !outcome.complete {
         let hint = "change or delete these rows in the source, and run the same command again";
         return Err(problem(&codes::MIGRATE_REFUSED, &report::faults(&outcome, "rows that were left out"), hint));
     }
+    roles.as_ref().map_or(Ok(()), roles::check)?;
     if of.to.is_empty() { Ok(()) } else { verify(migration, of, Mend::Copy, global).await }
 }
 
