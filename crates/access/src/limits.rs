@@ -26,6 +26,8 @@ pub const HASH_MEMORY_KIB_MAX: u32 = 64 << 10;
 pub const HASH_PASSES_MAX: u32 = 8;
 /// Costs of a bcrypt hash. Cassandra's default is 10, and a check at 14 takes about a second.
 pub const BCRYPT_COSTS: std::ops::RangeInclusive<u8> = 4..=14;
+/// The highest cost whose check, at 60 ms, takes its turn like one of Argon2id.
+pub(crate) const BCRYPT_COST_USUAL: u8 = 10;
 
 /// Verified logins that are remembered, 32 bytes each. Past it all are forgotten, and verified again when they return.
 pub const VERIFIED_MAX: usize = 1 << 16;

@@ -4,11 +4,14 @@
 //! a third of one thread and the memory of one hash, while a crowd with right ones gets in at the thread's full speed. Client
 //! addresses take turns at it. A check begins only while its login still waits.
 //!
+//! A costly bcrypt hash and its rest would take most of the time that a login may wait, and every role can give itself one.
+//! So such hashes wait in a line of their own first, and only that line rests after them.
+//!
 //! A login that was verified is remembered, also if its client has given up meanwhile, and costs one
 //! keyed BLAKE3 hash from then on. That holds only for the address that it came from: otherwise a stranger could try
 //! passwords at that speed, and take each answer that does not come at once for a wrong one.
 
-use crate::{AccessError, Password, PasswordHash, limits};
+use crate::{AccessError, Password, PasswordHash, limits, password::Function};
 use actix::prelude::{Actor, AsyncContext, Handler};
 use kula_actor::{
     ActorRef, ActorThread, ChildSpec, KulaContext, MailboxConfig, Message, OnPanic, Registry, Reply, child, supervised,
@@ -35,6 +38,8 @@ pub(crate) struct Passwords {
     address_queues: Vec<Arc<Mutex<()>>>,
     /// The turn at the thread. Logins wait here and not in the mailbox, so one that gives up leaves the line.
     thread: Arc<Mutex<()>>,
+    /// The one place that all costly hashes have in the other lines.
+    costly: Arc<Mutex<()>>,
 }
 
 #[derive(Default)]
@@ -63,6 +68,7 @@ struct Compute {
     /// Returns whether the work was of use, as the check of a right password is.
     work: Box<dyn FnOnce() -> bool + Send>,
     turns: [OwnedMutexGuard<()>; 2],
+    costly: Option<OwnedMutexGuard<()>>,
 }
 
 pub(crate) fn spawn(
@@ -84,6 +90,7 @@ pub(crate) fn spawn(
             login_queues,
             address_queues,
             thread: Arc::default(),
+            costly: Arc::default(),
         },
         spec,
     ))
@@ -114,13 +121,15 @@ impl Passwords {
             if is_known() {
                 return Ok(true);
             }
+            let is_costly = matches!(hash.function, Function::Bcrypt { cost } if cost > limits::BCRYPT_COST_USUAL);
+            let costly = if is_costly { Some(self.costly.clone().lock_owned().await) } else { None };
             let (hash, verified) = (hash.clone(), self.verified.clone());
             let check = move || {
                 // The check of an earlier login, which has given up, may have ended since.
                 let is_right = verified.contains(&fingerprint) || hash.matches(&password);
                 is_right.then(|| verified.insert(fingerprint))
             };
-            let is_right = self.compute(client, check).await?.is_some();
+            let is_right = self.compute(client, costly, check).await?.is_some();
             if !is_right {
                 tokio::time::sleep(limits::WRONG_PASSWORD_PAUSE).await;
             }
@@ -134,7 +143,7 @@ impl Passwords {
     pub async fn hash(&self, client: IpAddr, password: Password) -> Result<PasswordHash, AccessError> {
         let mut salt = [0; 16];
         self.entropy.fill(&mut salt).map_err(|_| overloaded())?;
-        let hashed = self.compute(client, move || PasswordHash::new(&password, salt));
+        let hashed = self.compute(client, None, move || PasswordHash::new(&password, salt));
         tokio::time::timeout(limits::LOGIN_WAIT_MAX, hashed)
             .await
             .unwrap_or_else(|_| Err(overloaded()))?
@@ -144,6 +153,7 @@ impl Passwords {
     async fn compute<T: Send + 'static>(
         &self,
         client: IpAddr,
+        costly: Option<OwnedMutexGuard<()>>,
         work: impl FnOnce() -> Option<T> + Send + 'static,
     ) -> Result<Option<T>, AccessError> {
         let of_address = self.queue(&self.address_queues, client, "").clone().lock_owned().await;
@@ -154,7 +164,7 @@ impl Passwords {
             reply.send(result);
             is_of_use
         };
-        self.actor.tell(Compute { work: Box::new(work), turns })?;
+        self.actor.tell(Compute { work: Box::new(work), turns, costly })?;
         answer.await.map_err(|_| overloaded())
     }
 
@@ -188,10 +198,11 @@ supervised!(PasswordsActor);
 impl Handler<Compute> for PasswordsActor {
     type Result = ();
 
-    fn handle(&mut self, Compute { work, turns }: Compute, ctx: &mut Self::Context) {
+    fn handle(&mut self, Compute { work, turns, costly }: Compute, ctx: &mut Self::Context) {
         let began = tokio::time::Instant::now();
         if !work() {
-            ctx.run_later(limits::REST_PER_WRONG_CHECK * began.elapsed(), |_, _| drop(turns));
+            let resting = (costly.is_none().then_some(turns), costly);
+            ctx.run_later(limits::REST_PER_WRONG_CHECK * began.elapsed(), |_, _| drop(resting));
         }
     }
 }
@@ -224,6 +235,33 @@ mod tests {
                 tokio::time::sleep(Duration::from_secs(1)).await;
                 assert_eq!([1, 2, 3].map(is_in_at_once), [true, false, false]);
                 assert!(timeout(Duration::from_secs(1), log_in(3)).await.unwrap().unwrap());
+            };
+            root.run(story).await.unwrap();
+        });
+    }
+
+    #[test]
+    fn the_rest_after_a_costly_hash_holds_only_other_costly_ones() {
+        let entropy = Arc::new(kula_clock::SeededEntropy::new(1));
+        let [cheap, costly] =
+            [4, 14].map(|cost| PasswordHash { function: Function::Bcrypt { cost }, ..PasswordHash::NONE });
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+        LocalSet::new().block_on(&runtime, async {
+            let (passwords, spec) = spawn(entropy, ActorThread::Local, &Registry::new()).unwrap();
+            let log = slog::Logger::root(slog::Discard, slog::o!());
+            let mut root = Supervisor::new("node", Strategy::OneForOne, Intensity::default(), Backoff::default(), log);
+            root.add(spec);
+            let story = async {
+                let refusal = async |client: u8, hash: &PasswordHash| {
+                    let began = tokio::time::Instant::now();
+                    let outcome = passwords.verify([10, 0, 0, client].into(), "ann", hash, b"wrong").await;
+                    assert!(!outcome.unwrap_or(false));
+                    began.elapsed()
+                };
+                let check = refusal(1, &costly).await;
+                let beside = refusal(2, &cheap).await;
+                assert!(beside < check, "{beside:?} after a check of {check:?}");
+                assert!(passwords.costly.try_lock().is_err());
             };
             root.run(story).await.unwrap();
         });
