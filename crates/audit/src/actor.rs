@@ -181,3 +181,11 @@ impl Handler<RouteRequest> for AuditActor {
         reply.send(Ok(json!({ "commands": shown.collect::<Vec<_>>() })));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_text_of_a_client_cannot_forge_a_line() {
+        assert_eq!(super::cut("müller\n\u{1b}[2J"), "müller\\n\\u{1b}[2J");
+    }
+}

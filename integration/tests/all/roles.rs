@@ -244,7 +244,10 @@ fn every_statement_needs_its_permission_when_it_runs() {
     let traces = operator.rows("SELECT parameters FROM system_traces.sessions").unwrap().concat().concat();
     assert!(traces.contains("CREATE ROLE ann") && !traces.contains(MARK), "{traces}");
     let lines = audit(&cluster, 1, "DROP ROLE ann");
-    assert!(lines.iter().any(|line| line["command"] == "CQL login" && line["role"] == "ann\\n\\u{1b}[2J"), "{lines:?}");
+    // No role has that name, so it may be a password.
+    let logins = Vec::from_iter(lines.iter().filter(|line| line["command"] == "CQL login"));
+    assert!(!logins.is_empty() && logins.iter().all(|line| line["role"].is_null()), "{logins:?}");
+    assert!(!cluster.log(1).contains("[2J"));
     succeeds(&mut cluster.local("cluster down"));
     assert_no_mark(&cluster.0.directory);
 }
@@ -468,4 +471,39 @@ fn the_cql_port_requires_tls_by_default_and_can_be_without_it() {
         assert_eq!(cql(&cluster, Some(("ann", &password("ann"))), Version::V5).is_ok(), !takes_plain);
         assert!(plain(&cluster, "ann", "wrong").is_err());
     }
+}
+
+#[test]
+fn a_role_of_any_name_is_reached_by_each_command_and_is_named_in_its_warning() {
+    let cluster = Secure::up("roles_names", 1);
+    for name in ["müller", "data team", "o'neil", "..", "a/grant", "100%25?x#y", "a+b&c", "日本"] {
+        let kula = |line: &str| succeeds(cluster.kula(line).arg(name));
+        for line in ["role create", "role alter --login", "grant SELECT on kv to", "grant SELECT on kv.default to"] {
+            kula(line);
+        }
+        let said = kula("revoke SELECT on kv.default from");
+        assert!(said.contains(&format!("warning: '{}' still has this", name.replace('\'', r"'\''"))), "{said}");
+        let shown: Value = serde_json::from_str(&kula("--output json role show")).unwrap();
+        assert_eq!(shown["name"], name);
+        kula("--yes role drop");
+    }
+}
+
+#[test]
+fn a_permission_on_all_tables_covers_the_types_of_their_keyspace_and_no_others() {
+    let cluster = Secure::up("roles_types", 1);
+    set_password(&cluster, "create ann", &password("ann"));
+    let operator = cql(&cluster, None, Version::V5).unwrap();
+    let ann = cql(&cluster, Some(("ann", &password("ann"))), Version::V5).unwrap();
+    operator.query("CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy'}").unwrap();
+    operator.query("CREATE TYPE kv.t (a int)").unwrap();
+    for (permission, statement) in
+        [("CREATE", "CREATE TYPE ?.t (a int)"), ("ALTER", "ALTER TYPE ?.t RENAME a TO b"), ("DROP", "DROP TYPE ?.t")]
+    {
+        refused(ann.query(&statement.replace('?', "shop")), ErrorKind::Unauthorized, "K0152");
+        operator.query(&format!("GRANT {permission} ON ALL TABLES IN KEYSPACE shop TO ann")).unwrap();
+        ann.query(&statement.replace('?', "shop")).unwrap();
+        refused(ann.query(&statement.replace('?', "kv")), ErrorKind::Unauthorized, "K0152");
+    }
+    refused(ann.query("DROP KEYSPACE shop"), ErrorKind::Unauthorized, "K0152");
 }

@@ -201,6 +201,13 @@ impl Plan {
         }
     }
 
+    /// A resource on which the permission serves too, as in Cassandra: user types belong to the tables of their keyspace.
+    /// A refusal still names `resource`, which takes grants in every cluster format.
+    pub(crate) fn narrower_resource(&self) -> Option<Resource<&str>> {
+        matches!(self.action, Action::AlterType(..) | Action::DropType(_))
+            .then(|| Resource::AllTables(self.keyspace.as_str()))
+    }
+
     pub fn resource(&self) -> Resource {
         let keyspace = self.keyspace.to_string();
         match &self.action {

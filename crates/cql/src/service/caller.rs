@@ -88,7 +88,10 @@ impl Caller {
             Plan::Define(plan) => {
                 plan.source.iter().try_for_each(|source| on_table(Permission::Select, source))?;
                 let mut needed = [plan.permission()].into_iter().chain(plan.can_unmask().then_some(Permission::Unmask));
-                needed.try_for_each(|permission| self.principal.decide(permission, plan.resource().borrowed()))
+                needed.try_for_each(|permission| match plan.narrower_resource() {
+                    Some(narrower) if self.principal.holds(permission, narrower) => Ok(()),
+                    _ => self.principal.decide(permission, plan.resource().borrowed()),
+                })
             }
             // `kula_access` decides about roles. The others show no more than the virtual tables do.
             Plan::Roles(_) | Plan::Describe(_) | Plan::Use(_) | Plan::Nothing => Ok(()),

@@ -76,8 +76,9 @@ fn send(Grant { words }: &Grant, verb: &str, direction: &str, global: &Global) -
     };
     let route = format!("{}/{verb}", path(role)?);
     let answer = Client::new(global)?.expect("POST", &route, JSON, body.to_string().as_bytes())?;
-    if let Some(warning) = answer.header("Kula-Warning") {
-        errln!("warning: {warning}");
+    // The warning names the role, and `header` gives only values of ASCII.
+    if let Some(warning) = answer.headers.get("Kula-Warning") {
+        errln!("warning: {}", String::from_utf8_lossy(warning.as_bytes()));
     }
     Ok(())
 }
