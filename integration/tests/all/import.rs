@@ -308,3 +308,37 @@ fn an_object_of_json_that_becomes_a_text_key_gets_a_note() {
         assert_eq!(named.map(|(place, _)| place.to_owned()), column.map(|it| format!("line 1: {it}")), "{name}");
     }
 }
+
+#[test]
+fn a_compact_table_leaves_and_comes_back_and_takes_no_record_that_it_cannot_hold() {
+    let sandbox = Sandbox::new("import_compact");
+    let node = Node::start(&sandbox, &[]);
+    let (cql, file) = (crate::columns::cql(&node), sandbox.directory.join("rows.jsonl"));
+    for (table, columns, record) in [
+        ("kv.points", "v text, PRIMARY KEY (k, c)", r#"{"k":1,"c":2,"v":"x"}"#),
+        ("kv.flat", "v text, PRIMARY KEY ((k, c))", r#"{"k":1,"c":2,"v":"x"}"#),
+        ("kv.names", "PRIMARY KEY (k, c)", r#"{"k":1,"c":2}"#),
+    ] {
+        cql.query(&format!("CREATE TABLE {table} (k int, c int, {columns}) WITH COMPACT STORAGE")).unwrap();
+        let imported = |words: &[&str]| import(&node, &[&["-t", table], words].concat(), &file).output().unwrap();
+        let count = || cql.rows(&format!("SELECT * FROM {table}")).unwrap().len();
+        fs::write(&file, format!("{record}\n")).unwrap();
+        assert_read_back(&summary(&imported(&["--verify"])), 1);
+        let mut export = crate::restore_table::kula(&node, &format!("export - -t {table} --timestamps"));
+        fs::write(&file, export.output().unwrap().stdout).unwrap();
+        cql.query(&format!("TRUNCATE {table}")).unwrap();
+        assert_read_back(&summary(&imported(&["--verify"])), 1);
+        assert_eq!(count(), 1, "{table}");
+        if table == "kv.names" {
+            continue;
+        }
+        for record in [r#"{"k":1,"c":2}"#, r#"{"k":1,"c":2,"v":null}"#] {
+            fs::write(&file, format!("{record}\n")).unwrap();
+            let output = imported(&[]);
+            assert!(!output.status.success() && said(&output).contains("no row without a value"), "{}", said(&output));
+            assert_eq!(count(), 1, "{table}");
+        }
+        summary(&imported(&["--update"]));
+        assert_eq!(count(), 0, "{table}");
+    }
+}

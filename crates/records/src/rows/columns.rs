@@ -54,6 +54,8 @@ pub struct Columns {
     pub(super) has_scaled: bool,
     /// Whether the cluster's format keeps the spelling of such decimals.
     pub(super) keeps_scales: bool,
+    /// Whether a row exists only through its values, as in a compact table that has more than a key.
+    pub(super) needs_value: bool,
 }
 
 /// The column that `--columns` makes of a field: `installed_size` of `Installed-Size`.
@@ -111,7 +113,13 @@ impl Column {
 impl Columns {
     pub(super) fn new(all: Vec<Column>) -> Self {
         let positions = all.iter().enumerate().map(|(at, column)| (column.name.clone(), at)).collect();
-        Columns { has_scaled: all.iter().any(Column::is_scaled), keeps_scales: true, all, positions }
+        Columns {
+            has_scaled: all.iter().any(Column::is_scaled),
+            keeps_scales: true,
+            needs_value: false,
+            all,
+            positions,
+        }
     }
 
     /// The names of the primary key's columns.
@@ -138,6 +146,11 @@ impl Columns {
     pub(crate) fn normal(&self, record: &Record, remarks: &mut Remarks) -> Result<Record, ReadError> {
         let (line, Fields { row, stamps, nulls }) = (record.line, self.row(record.line, &record.value, Some(remarks))?);
         let malformed = |what| ReadError::Malformed { line, what };
+        let has_value = || self.all.iter().zip(&row).any(|(column, value)| !column.is_key() && value.is_some());
+        // A partial record may clear a value, and adds no row of its own.
+        if self.needs_value && !remarks.conventions.is_partial && !has_value() {
+            return Err(malformed("the record has only a key, and a compact table has no row without a value".into()));
+        }
         let record = self.record(line, &row.iter().map(Option::as_deref).collect::<Vec<_>>());
         let mut record = record.map_err(|error| malformed(error.to_string()))?;
         match stamps {

@@ -50,6 +50,7 @@ impl Columns {
             Column { name: text(listed, "name"), ty, kind }
         };
         let mut columns = Columns::new(listed.into_iter().zip(typed.iter()).map(column).collect());
+        columns.needs_value = described["cql_options"]["compact_storage"] == "true" && list("columns").next().is_some();
         // Only a note depends on the format, so a role that may not ask for it still imports.
         let upgrade = columns.has_scaled.then(|| get_json(nodes.seed(), "/v1/upgrade").ok()).flatten();
         columns.keeps_scales =

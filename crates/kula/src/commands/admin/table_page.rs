@@ -8,10 +8,11 @@ use kula_schema::{CqlOption, GRACE};
 use serde_json::Value;
 
 /// The options of CQL that change what a table does (`docs/reference/cql.md`).
-const WITH_EFFECT: [&str; 8] = [
+const WITH_EFFECT: [&str; 9] = [
     "allow_auto_snapshot",
     "cdc",
     "comment",
+    "compact_storage",
     "compaction",
     "compression",
     "default_time_to_live",
@@ -98,7 +99,7 @@ mod tests {
             "options": { "scaling": "T4" },
             "cql_options": {
                 "comment": "'a\u{1b}[2J'", "crc_check_chance": "0.5", "default_time_to_live": "0", "gc_grace_seconds": "0",
-                "speculative_retry": "'99p'",
+                "speculative_retry": "'99p'", "compact_storage": "true",
             },
             "staleness": { "reads": 3.0, "p50_ms": 1.0, "p99_ms": 128.0 },
         });
@@ -116,6 +117,7 @@ by_v   v   building, 40 %  2.0 KiB  0 B
 options: scaling=T4
 options of CQL:
   comment = 'a\u{fffd}[2J'
+  compact_storage = true
   crc_check_chance = 0.5  (no effect)
   gc_grace_seconds = 0
 reads through this node that found a replica behind: 3; p50 up to 1 ms, p99 up to 128 ms";
