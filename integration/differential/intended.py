@@ -381,6 +381,13 @@ def listed_view_columns(statement, kula, cassandra):
     return kula, cassandra
 
 
+def commented_compact_table(statement, kula, cassandra):
+    if statement.text.startswith("DESCRIBE TABLE") and len(kula.rows) == len(cassandra.rows) == 1:
+        if b") WITH COMPACT STORAGE" in kula.rows[0][3] and cassandra.rows[0][3].startswith(b"/*\nWarning: Table"):
+            kula = replace(kula, rows=[[*kula.rows[0][:3], cassandra.rows[0][3]]])
+    return kula, cassandra
+
+
 # Each rule quotes its line in the page.
 RULES = {
     "Warnings differ": own_warnings,
@@ -425,6 +432,7 @@ RULES = {
     "a view, for a role with `UNMASK` on its table": unmasked_view,
     "the columns of `system_views.settings`": origins_of_settings,
     "`DESCRIBE` of a `SELECT *` view": listed_view_columns,
+    "`DESCRIBE` does not print them within a comment": commented_compact_table,
 }
 # main.py checks this line against a table without indexes.
 BY_INDEX = "a query by index"

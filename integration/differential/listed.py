@@ -100,7 +100,7 @@ SYSTEM = "a change of a system keyspace"
 MISSING = "These features are refused with K1204"
 
 REFUSED = [
-    refused(MISSING, "(COMPACT STORAGE|Java class|MBeans|KEYSPACE,) are not in Kula yet"),
+    refused(MISSING, "(DROP COMPACT STORAGE|Java class) are not in Kula yet"),
     refused("numeric overflow", "the result does not fit its type"),
     refused("numeric overflow", "a point in time: the result is out of range", "^SELECT a_int - a_duration "),
     refused("NaN or an infinity as an integer", "the result is no number"),
@@ -129,6 +129,7 @@ REFUSED = [
     refused("a duration or a counter within", "cannot stand within a (set|vector)|vector<duration, 2> have no order"),
     refused("a write at `SERIAL`", "are no consistency of a write"),
     Listed("a condition whose level cannot be met", (UNAVAILABLE,), (None,), holds=is_not_applied),
+    refused("`DISTINCT` of a value", "belongs to single rows", "^SELECT DISTINCT .* FROM flat "),
     refused(SYSTEM, "can only be read", "^UPDATE system_schema"),
     Listed(SYSTEM, (UNAUTHORIZED,), (None, INVALID, SYNTAX), "belongs to the system"),
     refused("`cdc` on a materialized view", "a view has no change feed"),
@@ -160,6 +161,7 @@ HINT = "a hint of another type with the same bytes"
 DESCENDING = "`CONTAINS`, `cast` and collection functions on a descending column"
 LEVEL = "a level that Cassandra does not support for a statement"
 SIX = "the additions of Cassandra 6"
+HIDDEN = "`INSERT JSON`, a conditional `DELETE` of a row, and views"
 ACCEPTED = [
     taken(UNTYPED, INVALID, "Cannot infer type|Ambiguous (call|negation|'.' op)|none of its type signatures.*cast_as_"),
     taken(UNTYPED, INVALID, "cannot be passed as argument 0 of function system.count|cannot be cast to varchar"),
@@ -226,6 +228,10 @@ ACCEPTED = [
     taken("`ACCESS TO ALL DATACENTERS`", INVALID, "not supported by AllowAllNetworkAuthorizer", "TO ALL DATA"),
     taken("a role that is granted or revoked twice", INVALID, "is (not )?a member of"),
     taken("`LIST` on a resource that does not exist", INVALID, "doesn't exist", "^LIST "),
+    Listed("any grant on functions or MBeans", (None,), (SYNTAX, INVALID), text="^GRANT .* ON (ALL )?(FUNCTION|MBEAN)"),
+    taken(HIDDEN, INVALID, "Undefined column name column1", "^INSERT INTO flat JSON "),
+    taken(HIDDEN, INVALID, "DELETE statements must restrict all PRIMARY KEY", "^DELETE FROM flat .* IF "),
+    taken(HIDDEN, INVALID, "Cannot include static column", "^CREATE MATERIALIZED VIEW .* FROM flat "),
 ]
 
 FORM = "a wrong type, a tuple of columns beside a single value"
