@@ -246,6 +246,39 @@ fn the_audit_the_settings_the_cursor_and_the_snapshots_of_format_6_stay_in_force
 }
 
 #[test]
+fn at_format_6_a_node_gives_only_its_own_audit_and_says_so_and_compact_tables_are_refused() {
+    let sandboxes = Sandboxes::new("fixture_audit_gathered", 2);
+    unpack("8346dd5a", &sandboxes.home.directory);
+    let key = key_setting(&sandboxes.home.directory).unwrap();
+    let further = ["--set", &key];
+    let cluster = Cluster::start_with(&sandboxes, &further);
+    cluster.wait_linked();
+    let cql = |number, text| cluster.node(number).kula(&["cql", "-e", text]);
+    succeeded(cql(2, "SELECT v FROM old.audited"));
+    let audit = |number| {
+        let Output { status, stdout, stderr } =
+            cluster.node(number).kula(&["audit", "-t", "old.audited", "--output", "json"]);
+        let [lines, said] = [stdout, stderr].map(|text| String::from_utf8(text).unwrap());
+        let nodes = lines.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()["node"].clone());
+        let nodes = BTreeSet::from_iter(nodes.map(|node| node.as_str().unwrap().to_owned()));
+        (status.code().unwrap(), Vec::from_iter(nodes).join(" "), said)
+    };
+    for (number, own, other) in [(1, "n1", "n2"), (2, "n2", "n1")] {
+        let (code, nodes, said) = audit(number);
+        assert_eq!((code, &*nodes), (3, own), "{said}");
+        let warning = format!("lacks lines of {other}: before `kula upgrade finalize`");
+        assert!(said.contains(&warning) && said.contains("not upgraded"), "{said}");
+    }
+    let create = "CREATE TABLE old.compact (k int, c int, v int, PRIMARY KEY (k, c)) WITH COMPACT STORAGE";
+    let refused = cql(1, create);
+    assert!(!refused.status.success() && String::from_utf8_lossy(&refused.stderr).contains("finalize"), "{refused:?}");
+
+    succeeded(cluster.node(1).kula(&["upgrade", "finalize"]));
+    assert_eq!(audit(1), (0, "n1 n2".into(), String::new()));
+    succeeded(cql(1, create));
+}
+
+#[test]
 fn snapshots_and_paxos_state_of_format_4_serve_before_and_after_the_upgrade_is_finalized() {
     let sandboxes = Sandboxes::new("fixture_snapshots", 2);
     let reads = unpack("0ef3b95b", &sandboxes.home.directory);
