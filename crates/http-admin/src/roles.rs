@@ -8,6 +8,7 @@ use kula_access::{
 use kula_http::{
     answer, caller::Caller, command::read_secret, front::Front, limits, problem::Problem, request::Request,
 };
+use kula_types::Secret;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -21,7 +22,7 @@ struct RoleBody {
     superuser: Option<bool>,
     /// `null` removes the password.
     #[serde(default, deserialize_with = "present")]
-    password: Option<Option<String>>,
+    password: Option<Option<Secret>>,
     #[serde(default)]
     limits: BTreeMap<String, u64>,
     audit: Option<String>,
@@ -40,7 +41,7 @@ struct GrantBody {
 
 const GRANT_FIELDS: &str = "the texts permission and on, or the text role";
 
-fn present<'de, D: serde::Deserializer<'de>>(field: D) -> Result<Option<Option<String>>, D::Error> {
+fn present<'de, D: serde::Deserializer<'de>>(field: D) -> Result<Option<Option<Secret>>, D::Error> {
     Option::deserialize(field).map(Some)
 }
 
@@ -107,7 +108,7 @@ async fn read<T: DeserializeOwned>(front: &Front, request: &mut Request<'_>, fie
 
 impl RoleBody {
     fn options(self) -> Result<RoleOptions, AccessError> {
-        let password = |new: Option<String>| new.map(|text| Password::new(text.as_bytes())).transpose();
+        let password = |new: Option<Secret>| new.map(|text| Password::new(text.expose().as_bytes())).transpose();
         let limit = |(name, max): (String, u64)| Ok((name.parse::<Limit>()?, max));
         Ok(RoleOptions {
             login: self.login,

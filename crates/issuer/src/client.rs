@@ -14,7 +14,7 @@ use std::{error::Error, path::Path};
 pub async fn request(address: &str, trusted: &Path, token: &str, directory: &Path) -> Result<String, IssuerError> {
     let credentials = Credentials::load(Some(trusted), None)?;
     let enrolment = Enrolment::begin(directory)?;
-    let request = Request { token: token.into(), signing_request: enrolment.request.clone() };
+    let request = Request { token: token.to_owned().into(), signing_request: enrolment.request.clone() };
     let unanswered = |why: String| IssuerError::Unanswered { address: address.into(), why };
     let answer = tokio::time::timeout(EXCHANGE_TIME_MAX, exchange(address, &credentials, &request)).await;
     match answer.map_err(|_| unanswered("timed out".into()))?.map_err(|error| unanswered(error.to_string()))? {

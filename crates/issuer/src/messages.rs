@@ -2,14 +2,15 @@
 
 use crate::limits::LINE_BYTES_MAX;
 use kula_net::Socket;
+use kula_types::Secret;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::io;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
-/// A request to the issuer. The type lacks `Debug`, because the token is a secret.
+/// A request to the issuer.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Request {
-    pub token: String,
+    pub token: Secret,
     /// PKCS #10, in PEM.
     pub signing_request: String,
 }

@@ -82,7 +82,7 @@ impl Issuer {
         let Ok(ClientHandshake::Done { mut socket, .. }) = tls.accept_client(socket).await else { return None };
         let decided = async {
             let request: Request = messages::receive(&mut socket).await.map_err(|error| error.to_string())?;
-            let subject = self.policy.subject_of(&user_of(&request.token).await?)?;
+            let subject = self.policy.subject_of(&user_of(request.token.expose()).await?)?;
             let signed = self.sign(&subject, &request.signing_request).map_err(|error| error.to_string())?;
             Ok::<_, String>((subject, signed))
         };

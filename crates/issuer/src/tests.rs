@@ -113,7 +113,7 @@ async fn a_refusal_leaves_the_files_and_the_token_goes_to_no_stranger() {
 
         let socket = OsNet.connect(address).await.unwrap();
         let mut socket = Credentials::load(Some(&trusted), None).unwrap().secure(address, socket).await.unwrap();
-        let garbled = Request { token: "db/db-0".into(), signing_request: "no PEM".into() };
+        let garbled = Request { token: String::from("db/db-0").into(), signing_request: "no PEM".into() };
         messages::send(&mut socket, &garbled).await.unwrap();
         let answer: Answer = messages::receive(&mut socket).await.unwrap();
         assert!(matches!(&answer, Answer::Refused { why } if why.contains("signing request")), "{answer:?}");

@@ -140,7 +140,7 @@ async fn until_stopped(
     };
     let world = world.with_keys(config, keys)?;
     let disk = world.disk.clone();
-    if !config.encryption.key.is_empty() && disk.master_key_id().is_none() {
+    if !config.encryption.key.expose().is_empty() && disk.master_key_id().is_none() {
         slog::warn!(actor_log(log, "node"), "the data directory is not encrypted, which encryption.allow_plain permits"; "event" => "not_encrypted");
     }
     let options = StartOptions {
@@ -253,7 +253,7 @@ fn wait_for_keys(
             }
         }
     });
-    if [&section.key, &section.previous_key].iter().any(|setting| setting.starts_with("command:")) {
+    if [&section.key, &section.previous_key].iter().any(|setting| setting.expose().starts_with("command:")) {
         manager.notify("STATUS=");
     }
     Ok(keys?)

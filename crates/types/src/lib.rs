@@ -16,6 +16,7 @@ mod map;
 mod name;
 mod overload;
 mod seal;
+mod secret;
 pub mod size;
 pub mod span;
 mod table_settings;
@@ -38,6 +39,7 @@ pub use map::{Map, Set};
 pub use name::{Name, NameError};
 pub use overload::{Load, Overload};
 pub use seal::{Horizon, Horizons, Seal, SealVersion, TableRanges};
+pub use secret::Secret;
 pub use table_settings::{
     Compression, CompressionError, LwwCollapse, LwwCollapseError, Scaling, ScalingError, TableCompression,
     TableSettings, Window, WindowError,

@@ -12,6 +12,7 @@ use super::{
 };
 use crate::BackupError;
 use bytes::Bytes;
+use kula_types::Secret;
 use object_store::{
     CredentialProvider, ObjectStore, PutMode, StaticCredentialProvider,
     azure::{
@@ -39,9 +40,9 @@ pub struct AzureSettings {
 #[serde(rename_all = "snake_case")]
 pub enum AzureLogin {
     /// The account's key in base64.
-    Key(String),
+    Key(Secret),
     /// A shared access signature, as the query of a URL.
-    Signature(String),
+    Signature(Secret),
     /// Each process gets and renews the tokens of its own workload identity or managed identity.
     Identity,
 }
@@ -77,8 +78,8 @@ impl Azure {
             .with_retry(no_retries())
             .with_http_connector(http.clone());
         let source: AzureCredentialProvider = match &settings.login {
-            AzureLogin::Key(text) => Arc::new(StaticCredentialProvider::new(key(text)?)),
-            AzureLogin::Signature(text) => Arc::new(StaticCredentialProvider::new(signature(text)?)),
+            AzureLogin::Key(text) => Arc::new(StaticCredentialProvider::new(key(text.expose())?)),
+            AzureLogin::Signature(text) => Arc::new(StaticCredentialProvider::new(signature(text.expose())?)),
             AzureLogin::Identity => identity(builder.clone())?,
         };
         let keys = Arc::new(Keys::new(source, has_identity.then_some("the Azure identity")).not_found_in_updates());

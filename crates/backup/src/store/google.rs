@@ -14,6 +14,7 @@ use super::{
 use crate::{BackupError, limits};
 use bytes::Bytes;
 use kula_clock::stopwatch::now;
+use kula_types::Secret;
 use object_store::{
     CredentialProvider, ObjectStore, PutMode,
     client::HttpRequestBody,
@@ -52,7 +53,7 @@ pub enum GoogleLogin {
 pub struct GoogleKey {
     client_email: String,
     private_key_id: String,
-    private_key: String,
+    private_key: Secret,
 }
 
 impl GoogleSettings {
@@ -116,7 +117,7 @@ struct Metadata {
 
 #[derive(Deserialize)]
 struct Issued {
-    access_token: String,
+    access_token: Secret,
     expires_in: u32,
 }
 
@@ -145,7 +146,8 @@ impl CredentialProvider for Metadata {
         let request = Request::get(&self.url).header("metadata-flavor", "Google").body(HttpRequestBody::empty());
         let answer = self.http.fetch(request.map_err(failure)?).await?;
         let Issued { access_token, expires_in } = serde_json::from_slice(&answer).map_err(failure)?;
-        let (token, life) = (Arc::new(GcpCredential { bearer: access_token }), Duration::from_secs(expires_in.into()));
+        let bearer = access_token.expose().clone();
+        let (token, life) = (Arc::new(GcpCredential { bearer }), Duration::from_secs(expires_in.into()));
         // The service repeats a token until shortly before its end, so a short one is used for half of its time.
         *last = Some((token.clone(), asked + life.saturating_sub(limits::RENEWAL_AHEAD).max(life / 2)));
         Ok(token)

@@ -10,6 +10,7 @@ use super::{
 };
 use crate::BackupError;
 use bytes::Bytes;
+use kula_types::Secret;
 use object_store::{
     ObjectStore, PutMode,
     aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key, AwsCredential, Checksum},
@@ -45,8 +46,8 @@ pub struct S3Settings {
     pub region: String,
     /// The key's id; empty if each process gets and renews the keys of its own role.
     pub access_key: String,
-    pub secret_key: String,
-    pub session_token: Option<String>,
+    pub secret_key: Secret,
+    pub session_token: Option<Secret>,
 }
 
 pub(super) struct S3 {
@@ -76,11 +77,11 @@ impl S3 {
         if access_key.is_empty() {
             options.extend(ROLE_VARIABLES.map(|(name, key)| (key, variable(name))));
         } else {
-            let (id, secret) = (Some(access_key.clone()), Some(secret_key.clone()));
+            let (id, secret) = (Some(access_key.clone()), Some(secret_key.expose().clone()));
             options.extend([
                 (Key::AccessKeyId, id),
                 (Key::SecretAccessKey, secret),
-                (Key::Token, session_token.clone()),
+                (Key::Token, session_token.as_ref().map(|token| token.expose().clone())),
             ]);
         }
         let given = options.into_iter().filter_map(|(key, value)| Some((key, value?)));
@@ -132,7 +133,7 @@ impl S3Settings {
         if !self.endpoint.as_deref().is_none_or(is_url) {
             return Err(BackupError::NotFound { what: "the S3 endpoint is not a URL like https://host:port".into() });
         }
-        let mut texts = [&self.access_key].into_iter().chain(&self.session_token);
+        let mut texts = [&self.access_key].into_iter().chain(self.session_token.as_ref().map(Secret::expose));
         if !texts.all(|text| text.bytes().all(|byte| byte.is_ascii_graphic()))
             || !self.region.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
         {

@@ -107,7 +107,8 @@ fn a_bucket_fulfils_the_contract() {
         return std::io::stderr().write_all(b"SKIPPED: a bucket's contract: run integration/s3/install\n").unwrap();
     };
     let [region, access_key, secret_key] = ["us-east-1", "test", "test"].map(String::from);
-    let s3 = S3Settings { endpoint: Some(endpoint), region, access_key, secret_key, session_token: None };
+    let s3 =
+        S3Settings { endpoint: Some(endpoint), region, access_key, secret_key: secret_key.into(), session_token: None };
     let url = |bucket: &str| StoreUrl::try_from(format!("s3://{bucket}/{}", std::process::id())).unwrap();
     fulfils_the_contract(&opened(url("bucket"), Some(s3.clone())), 1_001);
     let gone = opened(url("absent"), Some(s3));

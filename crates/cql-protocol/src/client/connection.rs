@@ -11,7 +11,7 @@ use crate::protocol::{
     Decoded, EnvelopeDecoder, EnvelopeEncoder, ErrorKind, ErrorMessage, Event, Framing, Message, Request, Response,
     Version,
 };
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use kula_net::Socket;
 use kula_tls::Login;
 use tokio::{
@@ -55,7 +55,7 @@ impl Connection {
         if let Message::Authenticate(_) = response.message {
             let text = "the node asks for a login: give --user NAME, or --certs DIR with a client's certificate";
             let login = login.ok_or_else(|| ClientError::Node(ErrorMessage::new(ErrorKind::BadCredentials, text)))?;
-            let request = Request::AuthResponse(Some(login.sasl_plain().into()));
+            let request = Request::AuthResponse(Some(Bytes::from(login.sasl_plain()).into()));
             response = exchange_alone(&mut socket, &mut buffer, &mut streams, request).await?;
         }
         expect_ready(response)?;

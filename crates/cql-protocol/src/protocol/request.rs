@@ -12,6 +12,7 @@ use super::{
 };
 use bytes::{BufMut, Bytes, BytesMut};
 use bytestring::ByteString;
+use kula_types::Secret;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
@@ -20,7 +21,7 @@ pub enum Request {
     /// Begins the conversation. Keys and values: `CQL_VERSION`, `COMPRESSION`, `DRIVER_NAME`, and any others.
     Startup(Vec<(ByteString, ByteString)>),
     /// Logs in after AUTHENTICATE. For SASL PLAIN the token holds the password, so it must never be logged.
-    AuthResponse(Option<Bytes>),
+    AuthResponse(Option<Secret<Bytes>>),
     /// Asks for events.
     Register(EventKinds),
     Statement(StatementRequest),
@@ -100,7 +101,7 @@ impl Request {
             Some(Opcode::Startup) => Request::Startup(
                 reader.list("options", |entry| Ok((entry.string("options")?, entry.string("options")?)))?,
             ),
-            Some(Opcode::AuthResponse) => Request::AuthResponse(reader.bytes("token")?),
+            Some(Opcode::AuthResponse) => Request::AuthResponse(reader.bytes("token")?.map(Secret::from)),
             Some(Opcode::Register) => Request::Register(EventKinds::read(&mut reader)?),
             Some(Opcode::Query) => {
                 let text = reader.long_string("statement")?;
@@ -157,7 +158,7 @@ impl Request {
                     put_string(out, value);
                 }
             }
-            Request::AuthResponse(token) => put_bytes(out, token.as_deref()),
+            Request::AuthResponse(token) => put_bytes(out, token.as_ref().map(|token| &token.expose()[..])),
             Request::Register(kinds) => kinds.put(out),
             Request::Statement(StatementRequest { operation, .. }) => operation.put(out, version),
         }

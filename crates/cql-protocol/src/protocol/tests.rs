@@ -154,7 +154,7 @@ fn requests(version: Version) -> impl Strategy<Value = Request> {
     let kinds = prop::sample::subsequence(vec![EventKind::Topology, EventKind::Status, EventKind::Schema], 0..=3);
     prop_oneof![
         1 => Just(Request::Options),
-        1 => prop::option::of(vec(any::<u8>(), 0..9)).prop_map(|token| Request::AuthResponse(token.map(Bytes::from))),
+        1 => prop::option::of(vec(any::<u8>(), 0..9)).prop_map(|token| Request::AuthResponse(token.map(|it| Bytes::from(it).into()))),
         1 => options.prop_map(|options| {
             Request::Startup(options.into_iter().map(|(key, value)| (key.into(), value.into())).collect())
         }),

@@ -11,6 +11,7 @@ use crate::protocol::{
 use crate::system::CQL_VERSION;
 use bytes::Bytes;
 use bytestring::ByteString;
+use kula_types::Secret;
 
 /// The class by whose name drivers know that a role and a password are asked for.
 const AUTHENTICATOR: &str = "org.apache.cassandra.auth.PasswordAuthenticator";
@@ -27,7 +28,7 @@ pub enum Reaction {
     /// Answer READY, and send these events from now on.
     Register(EventKinds),
     /// Check this token of a login.
-    LogIn(Bytes),
+    LogIn(Secret<Bytes>),
     Serve(StatementRequest),
     /// Respond, and end the connection.
     Part(Response),
@@ -110,7 +111,7 @@ impl Machine {
             Ok(Request::Register(_) | Request::Statement(_)) if !self.is_ready() => {
                 protocol_error("the connection has not logged in yet")
             }
-            Ok(Request::AuthResponse(Some(token))) if token.len() > LOGIN_TOKEN_BYTES_MAX => {
+            Ok(Request::AuthResponse(Some(token))) if token.expose().len() > LOGIN_TOKEN_BYTES_MAX => {
                 Reaction::Part(Response::error(ErrorKind::BadCredentials, "no role and password are that long"))
             }
             Ok(Request::AuthResponse(token)) if matches!(self.state, State::LoggingIn { is_checking: false }) => {
@@ -211,7 +212,7 @@ mod tests {
         assert!(!is_checked(&mut machine));
         hear(&mut machine, Request::Startup(Vec::new()));
         machine.ask_for_password();
-        let too_long = Request::AuthResponse(Some(vec![b'a'; LOGIN_TOKEN_BYTES_MAX + 1].into()));
+        let too_long = Request::AuthResponse(Some(Bytes::from(vec![b'a'; LOGIN_TOKEN_BYTES_MAX + 1]).into()));
         assert!(matches!(hear(&mut machine, too_long), Reaction::Part(_)));
         for answer in [Response::error(ErrorKind::BadCredentials, "no"), Message::AuthSuccess.into()] {
             assert!(matches!(hear(&mut machine, Request::Startup(Vec::new())), Reaction::Respond(_)));

@@ -291,7 +291,8 @@ impl ConnectionTask {
                     unreachable!("logins follow STARTUP")
                 };
                 self.serving += 1;
-                handler.log_in(token, self.machine.session(), Reply::new(move |answer| outbox.answer(stream, answer)));
+                let reply = Reply::new(move |answer| outbox.answer(stream, answer));
+                handler.log_in(token.expose().clone(), self.machine.session(), reply);
             }
             Reaction::Serve(_) if let Some(farewell) = &mut self.farewell => {
                 farewell.streams.push(stream);

@@ -18,7 +18,7 @@ pub fn prepare(command: &RoleCommand, keyspace: Option<&str>) -> Result<Plan, Re
     }
     let plan = plan(command, keyspace)?;
     let Plan::Change { change, is_conditional } = &plan else { return Ok(plan) };
-    let has_options = matches!(command, RoleCommand::Alter { options, .. } if !options.is_empty());
+    let has_options = matches!(command, RoleCommand::Alter { options, .. } if !options.expose().is_empty());
     Ok(Idle::of(change, *is_conditional, has_options)?.map_or(plan, Plan::Idle))
 }
 
@@ -26,10 +26,10 @@ fn plan(command: &RoleCommand, keyspace: Option<&str>) -> Result<Plan, Refusal> 
     let change = |change, is_conditional| Plan::Change { change, is_conditional };
     Ok(match command {
         RoleCommand::Create { role, if_not_exists, options } => {
-            change(Change::Create { role: name(role)?, options: role_options(options)? }, *if_not_exists)
+            change(Change::Create { role: name(role)?, options: role_options(options.expose())? }, *if_not_exists)
         }
         RoleCommand::Alter { role, if_exists, options } => {
-            change(Change::Alter { role: name(role)?, options: role_options(options)? }, *if_exists)
+            change(Change::Alter { role: name(role)?, options: role_options(options.expose())? }, *if_exists)
         }
         RoleCommand::Drop { role, if_exists } => change(Change::Drop { role: name(role)? }, *if_exists),
         RoleCommand::Grant { privilege, role } => {

@@ -1,6 +1,7 @@
 //! The arguments of `kula encrypt`.
 
 use clap::Args;
+use kula_types::Secret;
 use std::path::PathBuf;
 
 /// Encrypt the data directory of a stopped node, or give it a new directory key
@@ -18,10 +19,10 @@ pub struct Encrypt {
     pub data: Option<PathBuf>,
     /// The master key: file:PATH or command:PROGRAM ARGUMENTS [default: the setting encryption.key]
     #[arg(long, value_name = "SOURCE")]
-    pub encryption_key: Option<String>,
+    pub encryption_key: Option<Secret>,
     /// The master key that the directory has now, if that is another [default: the setting encryption.previous_key]
     #[arg(long, value_name = "SOURCE")]
-    pub previous_key: Option<String>,
+    pub previous_key: Option<Secret>,
     /// Move the node to this empty or new directory, which may be on another volume
     #[arg(long, value_name = "DIR")]
     pub to: Option<PathBuf>,

@@ -1,6 +1,7 @@
 //! The arguments of `kula sstable`.
 
 use clap::{Args, Subcommand};
+use kula_types::Secret;
 use std::path::PathBuf;
 
 #[derive(Subcommand, Debug)]
@@ -19,7 +20,7 @@ pub struct OfFiles {
     pub path: PathBuf,
     /// The master key of encrypted files: file:PATH or command:PROGRAM ARGUMENTS
     #[arg(long, value_name = "SOURCE", env = "KULA_ENCRYPTION_KEY", hide_env_values = true)]
-    pub encryption_key: Option<String>,
+    pub encryption_key: Option<Secret>,
 }
 
 #[derive(Args, Debug)]

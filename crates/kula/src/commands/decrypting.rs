@@ -43,7 +43,8 @@ impl Opener {
         }
         let mut files = above().filter_map(|folder| KeyFile::read(&OsDisk::open(&folder).ok()?, "").transpose());
         let file = files.next().ok_or(EncryptionError::NoKeyFile)?.map_err(EncryptionError::from)?;
-        let section = EncryptionSection { key: key.unwrap_or_default().into(), ..EncryptionSection::default() };
+        let section =
+            EncryptionSection { key: key.unwrap_or_default().to_owned().into(), ..EncryptionSection::default() };
         section.check()?;
         Ok(Opener(Some((file, MasterKeys::load(&section)?))))
     }

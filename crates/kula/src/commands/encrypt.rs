@@ -24,8 +24,8 @@ pub fn run(encrypt: &Encrypt, global: &Global) -> Result<Verdict, Failure> {
     let named = [
         ("node.data", node::text_of("--data", encrypt.data.as_deref())?),
         ("tls.certs", node::text_of("--certs", global.certs.as_deref())?),
-        ("encryption.key", encrypt.encryption_key.clone()),
-        ("encryption.previous_key", encrypt.previous_key.clone()),
+        ("encryption.key", encrypt.encryption_key.as_ref().map(|key| key.expose().clone())),
+        ("encryption.previous_key", encrypt.previous_key.as_ref().map(|key| key.expose().clone())),
     ];
     let flags = named.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect();
     Ok(encrypt_with(encrypt, flags, global).map_or_else(|error| node::refused(&error), |()| Verdict::Ok))

@@ -38,11 +38,12 @@ const OUTPUT_BUFFER_BYTES: usize = 64 << 10;
 pub fn run(wanted: &Wanted, global: &Global) -> Result<Verdict, Failure> {
     let (Wanted::Stats(files) | Wanted::Verify(files) | Wanted::Dump(Dump { files, .. })) = wanted;
     let OfFiles { path, encryption_key } = files;
-    let ended = Files::find(path, encryption_key.as_deref()).and_then(|files| match wanted {
-        Wanted::Stats(_) => Ok(files.stats(global)),
-        Wanted::Verify(_) => files.verify(global),
-        Wanted::Dump(dump) => files.dump(dump),
-    });
+    let ended =
+        Files::find(path, encryption_key.as_ref().map(|key| key.expose().as_str())).and_then(|files| match wanted {
+            Wanted::Stats(_) => Ok(files.stats(global)),
+            Wanted::Verify(_) => files.verify(global),
+            Wanted::Dump(dump) => files.dump(dump),
+        });
     match ended {
         Err(Refusal::Failed(failure)) => Err(failure),
         Err(Refusal::Storage(StorageError::Locked)) => Err(Failure::Usage(format!(

@@ -52,7 +52,8 @@ impl Roles {
         let known = Target { roles: roles.iter().map(|row| text(row, "role").to_owned()).collect(), data };
         let (steps, mut outcome) = plan::of(&self.0, &known);
         for Step { part, subject, statement } in steps {
-            let refusal = target.write(async |client| client.query(&statement, &target.options()).await.map(drop));
+            let refusal =
+                target.write(async |client| client.query(statement.expose(), &target.options()).await.map(drop));
             match (refusal.await?, part) {
                 (Some(why), _) => outcome.refused.push(format!("{subject}: {why}")),
                 (None, Part::Role) => outcome.created += 1,

@@ -2,6 +2,7 @@
 
 use super::{RolesOutcome, text};
 use kula_access::{Password, PasswordHash, Permission, RoleName};
+use kula_types::Secret;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -28,7 +29,7 @@ pub(super) struct Step {
     pub part: Part,
     /// The text for a report, which has no hash.
     pub subject: String,
-    pub statement: String,
+    pub statement: Secret,
 }
 
 pub(super) enum Part {
@@ -57,11 +58,11 @@ pub(super) fn of(source: &Source, target: &Target) -> (Vec<Step>, RolesOutcome) 
         let password = hash.map(|hash| format!(" AND HASHED PASSWORD = {}", literal(hash))).unwrap_or_default();
         let options = format!("LOGIN = {login} AND SUPERUSER = {}{password}", row["is_superuser"] == true);
         let statement = format!("CREATE ROLE IF NOT EXISTS {} WITH {options}", literal(name));
-        steps.push(Step { part: Part::Role, subject: format!("role {name}"), statement });
+        steps.push(Step { part: Part::Role, subject: format!("role {name}"), statement: statement.into() });
     }
     let mut grant = |part, what: String, role: &str| {
         let statement = format!("GRANT {what} TO {}", literal(role));
-        steps.push(Step { part, subject: statement.clone(), statement });
+        steps.push(Step { part, subject: statement.clone(), statement: statement.into() });
     };
     for row in source.roles.iter().filter(|row| copied.contains(text(row, "role"))) {
         for parent in texts(row, "member_of").into_iter().filter(|parent| copied.contains(parent)) {
@@ -173,7 +174,7 @@ mod tests {
     fn planned(source: &Source, target: &Target) -> (Vec<String>, RolesOutcome) {
         let (steps, outcome) = of(source, target);
         assert!(steps.iter().map(|it| &it.subject).chain(&outcome.differences).all(|it| !it.contains("Gpk6")));
-        (steps.into_iter().map(|step| step.statement.replace(OLD, "HASH")).collect(), outcome)
+        (steps.into_iter().map(|step| step.statement.expose().replace(OLD, "HASH")).collect(), outcome)
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use super::ConfigError;
 use crate::encryption::KeySource;
 use kula_access_log::limits::{TOTAL_BYTES_DEFAULT, TOTAL_BYTES_MIN};
+use kula_types::Secret;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
@@ -10,9 +11,9 @@ use std::path::PathBuf;
 #[serde(deny_unknown_fields, default)]
 pub struct EncryptionSection {
     /// The master key as a `KeySource`; empty without encryption.
-    pub key: String,
+    pub key: Secret,
     /// The master key that `key` replaces.
-    pub previous_key: String,
+    pub previous_key: Secret,
     /// Whether a directory with unencrypted data is served although `key` is set.
     pub allow_plain: bool,
     /// Whether an encrypted node may make a core dump, which holds its keys and rows.
@@ -34,12 +35,13 @@ impl EncryptionSection {
     /// No refusal repeats a value, which may be the key itself.
     pub fn check(&self) -> Result<(), ConfigError> {
         let refused = |at: &str, why: String| Err(ConfigError::Value { at: at.into(), shown: String::new(), why });
-        for (name, value) in [("encryption.key", &self.key), ("encryption.previous_key", &self.previous_key)] {
+        let (key, previous_key) = (self.key.expose(), self.previous_key.expose());
+        for (name, value) in [("encryption.key", key), ("encryption.previous_key", previous_key)] {
             if !value.is_empty() && KeySource::parse(value).is_none() {
                 return refused(name, format!("it is {}", KeySource::FORMS));
             }
         }
-        if self.key.is_empty() && !self.previous_key.is_empty() {
+        if key.is_empty() && !previous_key.is_empty() {
             return refused("encryption.previous_key", "it needs encryption.key, the key that replaces it".into());
         }
         Ok(())

@@ -146,11 +146,11 @@ impl MasterKeys {
         section: &EncryptionSection,
         load: impl Fn(KeySource<'_>) -> Result<MasterKey, EncryptionError>,
     ) -> Result<MasterKeys, EncryptionError> {
-        if !section.key.is_empty() {
+        if !section.key.expose().is_empty() {
             forbid_core_dumps(section)?;
         }
         let load = |setting| KeySource::parse(setting).map(&load).transpose();
-        Ok(MasterKeys { current: load(&section.key)?, previous: load(&section.previous_key)? })
+        Ok(MasterKeys { current: load(section.key.expose())?, previous: load(section.previous_key.expose())? })
     }
 
     /// A random key that exists only in memory.

@@ -44,7 +44,7 @@ pub(crate) fn kill_key_command() -> MutexGuard<'static, Option<Pid>> {
 }
 
 /// The place of a master key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub enum KeySource<'a> {
     File(&'a str),
     /// A program and its arguments, separated by blanks.
@@ -102,6 +102,12 @@ impl std::fmt::Display for KeySource<'_> {
                 None => write!(f, "command:{line}"),
             },
         }
+    }
+}
+
+impl std::fmt::Debug for KeySource<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        std::fmt::Display::fmt(self, f)
     }
 }
 

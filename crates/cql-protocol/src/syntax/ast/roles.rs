@@ -2,12 +2,13 @@
 
 use super::{Name, Offset, QualifiedName, TableOption, Text};
 use crate::syntax::Keyword;
+use kula_types::Secret;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RoleStatement<'a> {
     pub command: RoleCommand<'a>,
     /// The statement as it was written, without the final `;`. It may hold a password.
-    pub text: Text<'a>,
+    pub text: Secret<Text<'a>>,
 }
 
 /// The statements with `USER` are read as those with `ROLE`. A role's name may have been written as a string.
@@ -16,12 +17,12 @@ pub enum RoleCommand<'a> {
     Create {
         role: Name<'a>,
         if_not_exists: bool,
-        options: Vec<RoleOption<'a>>,
+        options: Secret<Vec<RoleOption<'a>>>,
     },
     Alter {
         role: Name<'a>,
         if_exists: bool,
-        options: Vec<RoleOption<'a>>,
+        options: Secret<Vec<RoleOption<'a>>>,
     },
     Drop {
         role: Name<'a>,

@@ -50,7 +50,7 @@ impl<'a> Parser<'a> {
                 RoleCommand::Alter {
                     if_exists: self.if_exists()?,
                     role: self.role()?,
-                    options: self.role_options(is_user)?,
+                    options: self.role_options(is_user)?.into(),
                 }
             }
             _ => {
@@ -58,7 +58,8 @@ impl<'a> Parser<'a> {
                 RoleCommand::Drop { if_exists: self.if_exists()?, role: self.role()? }
             }
         };
-        Ok(Statement::Role(RoleStatement { command, text: Cow::Borrowed(&self.text[start..self.previous_end]) }))
+        let text = Cow::Borrowed(&self.text[start..self.previous_end]).into();
+        Ok(Statement::Role(RoleStatement { command, text }))
     }
 
     /// A user is a role that may log in.
@@ -68,7 +69,7 @@ impl<'a> Parser<'a> {
         let (if_not_exists, role) = (self.if_not_exists()?, self.role()?);
         let mut options = self.role_options(is_user)?;
         options.extend(is_user.then(|| named("login", ConstantKind::Boolean, "true".into(), at)));
-        Ok(RoleCommand::Create { role, if_not_exists, options })
+        Ok(RoleCommand::Create { role, if_not_exists, options: options.into() })
     }
 
     /// The name of a role, which may be a string.

@@ -71,7 +71,7 @@ impl Display for Statement<'_> {
             }
             Statement::DropView(drop) => write!(f, "DROP MATERIALIZED VIEW {drop}"),
             Statement::Describe(describe) => describe.fmt(f),
-            Statement::Role(statement) => f.write_str(&statement.text),
+            Statement::Role(statement) => f.write_str(statement.text.expose()),
             Statement::Unsupported(unsupported) => f.write_str(&unsupported.text),
         }
     }

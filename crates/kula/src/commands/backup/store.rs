@@ -9,7 +9,7 @@ use kula_backup::{
     StoreUrl,
 };
 use kula_clock::SystemEntropy;
-use kula_types::span::millis;
+use kula_types::{Secret, span::millis};
 use std::{
     io::{IsTerminal, Read},
     sync::Arc,
@@ -20,19 +20,23 @@ const PASSPHRASE: &str = "KULA_BACKUP_PASSPHRASE";
 const KEY_FILE_BYTES_MAX: u64 = 64 << 10;
 
 pub fn open(url: &str, options: &StoreOptions) -> Result<Repository, Failure> {
-    Ok(Repository::open(location(url, options)?, passphrase("passphrase: ")?.as_bytes(), Arc::new(SystemEntropy))?)
+    Ok(Repository::open(
+        location(url, options)?,
+        passphrase("passphrase: ")?.expose().as_bytes(),
+        Arc::new(SystemEntropy),
+    )?)
 }
 
 pub fn open_or_create(url: &str, options: &StoreOptions) -> Result<Repository, Failure> {
     let (location, given) = (location(url, options)?, passphrase("passphrase: ")?);
-    match Repository::open(location.clone(), given.as_bytes(), Arc::new(SystemEntropy)) {
+    match Repository::open(location.clone(), given.expose().as_bytes(), Arc::new(SystemEntropy)) {
         Err(BackupError::NotFound { .. }) => {}
         opened => return Ok(opened?),
     }
     if passphrase("the store is new; the passphrase again: ")? != given {
         return Err(Failure::Usage("the two passphrases differ".into()));
     }
-    let repository = Repository::create(location, given.as_bytes(), Arc::new(SystemEntropy))?;
+    let repository = Repository::create(location, given.expose().as_bytes(), Arc::new(SystemEntropy))?;
     errln!("note: the store is new; keep its passphrase safe, because nothing can be restored without it");
     Ok(repository)
 }
@@ -78,8 +82,8 @@ fn s3_settings(has_role: bool) -> Result<S3Settings, Failure> {
         endpoint: variable("AWS_ENDPOINT_URL_S3").or_else(|| variable("AWS_ENDPOINT_URL")),
         region: variable("AWS_REGION").or_else(|| variable("AWS_DEFAULT_REGION")).unwrap_or_else(|| "us-east-1".into()),
         access_key: needed("AWS_ACCESS_KEY_ID")?,
-        secret_key: needed("AWS_SECRET_ACCESS_KEY")?,
-        session_token: variable("AWS_SESSION_TOKEN").filter(|_| !has_role),
+        secret_key: needed("AWS_SECRET_ACCESS_KEY")?.into(),
+        session_token: variable("AWS_SESSION_TOKEN").filter(|_| !has_role).map(Secret::from),
     })
 }
 
@@ -88,8 +92,8 @@ fn azure_settings(has_identity: bool) -> Result<AzureSettings, Failure> {
         variable("AZURE_STORAGE_ACCOUNT").ok_or_else(|| usage("an az:// store needs AZURE_STORAGE_ACCOUNT"))?;
     let login = match ["AZURE_STORAGE_KEY", "AZURE_STORAGE_SAS_TOKEN"].map(variable) {
         _ if has_identity => AzureLogin::Identity,
-        [Some(key), None] => AzureLogin::Key(key),
-        [None, Some(signature)] => AzureLogin::Signature(signature),
+        [Some(key), None] => AzureLogin::Key(key.into()),
+        [None, Some(signature)] => AzureLogin::Signature(signature.into()),
         [Some(_), Some(_)] => return Err(usage("set only one of AZURE_STORAGE_KEY and AZURE_STORAGE_SAS_TOKEN")),
         [None, None] => {
             return Err(usage("an az:// store needs AZURE_STORAGE_KEY, AZURE_STORAGE_SAS_TOKEN or --azure-identity"));
@@ -127,10 +131,10 @@ fn usage(text: impl Into<String>) -> Failure {
     Failure::Usage(text.into())
 }
 
-fn passphrase(prompt: &str) -> Result<String, Failure> {
+fn passphrase(prompt: &str) -> Result<Secret, Failure> {
     let typed = || std::io::stdin().is_terminal().then(|| rpassword::prompt_password(prompt).ok())?;
     let given = variable(PASSPHRASE).or_else(typed).filter(|given| !given.is_empty());
-    given.ok_or_else(|| {
+    given.map(Secret::from).ok_or_else(|| {
         Failure::Usage(format!("backups are encrypted: set {PASSPHRASE} to the passphrase of the store"))
     })
 }

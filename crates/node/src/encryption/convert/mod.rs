@@ -133,7 +133,7 @@ pub enum Outcome {
 /// Encrypts the data directory of a stopped node with a new directory key.
 pub fn convert(config: &Config, request: Request<'_>, tell: &mut dyn FnMut(Progress)) -> Result<Outcome, StartError> {
     let data = &config.node.data;
-    if config.encryption.key.is_empty() {
+    if config.encryption.key.expose().is_empty() {
         return Err(ConvertError::NoKey.into());
     }
     let Some(source) = OsVolume::open_used(data).map_err(StartError::Directory)? else {

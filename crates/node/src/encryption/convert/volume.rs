@@ -151,8 +151,9 @@ pub(super) fn are_nested(one: &Path, other: &Path) -> bool {
 
 /// The names in the data directory of the files and folders that the node reads or writes past its disk.
 pub(super) fn configured_in(config: &Config, config_file: Option<&Path>) -> Vec<String> {
-    let keys =
-        [&config.encryption.key, &config.encryption.previous_key].into_iter().filter_map(|it| KeySource::parse(it));
+    let keys = [&config.encryption.key, &config.encryption.previous_key]
+        .into_iter()
+        .filter_map(|it| KeySource::parse(it.expose()));
     let keys = keys.flat_map(|source| match source {
         KeySource::File(path) => vec![path],
         KeySource::Command(line) => line.split_whitespace().filter(|word| word.contains('/')).collect(),
