@@ -343,6 +343,10 @@ struct Given {
 
 impl Given {
     fn parse(text: &str, has_tls: bool) -> Result<Self, ArgumentError> {
+        // Programs log these errors, and a login or a query may hold a secret.
+        if text.contains(['@', '?']) {
+            return Err(ArgumentError::Address { given: "a URL with a login or a query".into() });
+        }
         let refused = || ArgumentError::Address { given: text.into() };
         let (authority, default_port) = match (text.split_once("://"), has_tls) {
             (Some(("http", rest)), false) => (rest.trim_end_matches('/'), 80),
@@ -385,6 +389,9 @@ mod tests {
             "http://::1",
         ] {
             assert_eq!(parsed(no), None, "{no}");
+        }
+        for text in ["http://u:canary@h", "https://u:canary@h", "u:canary@h", "http://h/?token=canary"] {
+            assert!(Given::parse(text, false).is_err_and(|error| !format!("{error} {error:?}").contains("canary")));
         }
         assert_eq!(Given::parse("https://h", true).unwrap().port, 443);
         assert!(matches!(Given::parse("http://h", true), Err(ArgumentError::NeedsHttps { .. })));

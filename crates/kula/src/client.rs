@@ -196,8 +196,8 @@ const ANSWER_BYTES_MAX: u64 = 768 << 20;
 impl Client {
     pub fn new(global: &Global) -> Result<Self, Failure> {
         let at = global.at.trim_end_matches('/').to_string();
-        if at.contains('@') {
-            return Err(Failure::Usage("--at takes no password; use --user, and KULA_PASSWORD".into()));
+        if at.contains(['@', '?']) {
+            return Err(Failure::Usage("--at takes no password and no query; use --user, and KULA_PASSWORD".into()));
         }
         if !at.starts_with("http://") && !at.starts_with("https://") {
             let example = if global.certs_of_client().is_some() { crate::cli::AT_WITH_TLS } else { crate::cli::AT };

@@ -26,7 +26,11 @@ mod signals;
 mod sse;
 mod version;
 
-use clap::{ArgMatches, CommandFactory, FromArgMatches, parser::ValueSource};
+use clap::{
+    ArgMatches, CommandFactory, FromArgMatches,
+    error::{ContextKind, ContextValue, ErrorKind},
+    parser::ValueSource,
+};
 use client::Failure;
 use next::Invocation;
 use std::process::ExitCode;
@@ -48,7 +52,7 @@ fn main() -> ExitCode {
     });
     let (arguments, name) = match parsed {
         Ok(parsed) => parsed,
-        Err(error) => return refused(&error),
+        Err(error) => return refused(&without_secret(error)),
     };
     let ended = commands::run(&arguments).and_then(|verdict| match streams::lost() {
         None => Ok(verdict),
@@ -67,6 +71,21 @@ fn main() -> ExitCode {
 fn name_of(matches: &ArgMatches) -> String {
     let below = std::iter::successors(matches.subcommand(), |(_, matches)| matches.subcommand());
     below.map(|(word, _)| word).collect::<Vec<_>>().join(" ")
+}
+
+/// A stray word on a line that names a password or a key may be that secret, or an argument of the key's command.
+fn without_secret(mut error: clap::Error) -> clap::Error {
+    let names = ["--password", "encryption.", "--encryption-key", "--previous-key"];
+    let names_secret = std::env::args_os().any(|word| names.iter().any(|name| word.to_string_lossy().contains(name)));
+    let place = match error.kind() {
+        ErrorKind::UnknownArgument => ContextKind::InvalidArg,
+        ErrorKind::TooManyValues | ErrorKind::ValueValidation => ContextKind::InvalidValue,
+        _ => return error,
+    };
+    if names_secret && error.get(place).is_some_and(|word| !word.to_string().starts_with("--")) {
+        error.insert(place, ContextValue::String(kula_node::config::quoting::WITHHELD.into()));
+    }
+    error
 }
 
 /// Prints clap's error or help.

@@ -92,6 +92,7 @@ fn at_a_terminal_pages_come_on_request_and_the_shell_outlives_errors_and_its_nod
     person.types("tracing on\n").sees(&["tracing is ON", "cql:shop> "]);
     person.types("SELECT count FROM stock LIMIT 1;\n").sees(&["again", "12", "(1 row)", "ACTIVITY", "cql:shop> "]);
     person.types("CREATE ROLE ada WITH PASSWORD = 'secret';\n").sees(&["error K", "cql:shop> "]);
+    person.types("CREATE ROLE ada WITH PASWORD = 'secret';\n").sees(&["error K", "cql:shop> "]);
     person.types("SELECT *\n").sees(&["...> "]);
     person.types("\x03").sees(&["cql:shop> "]);
     person.types("SELECT item FROM sh\tst\t WHERE shel\t = 1 LIM\t 1;\n").sees(&["eggs", "(1 row)", "cql:shop> "]);

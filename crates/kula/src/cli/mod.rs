@@ -86,7 +86,7 @@ pub const TABLE: &str = "kv.default";
 #[derive(Args, Debug, Clone)]
 pub struct Global {
     /// The node to talk to
-    #[arg(long, global = true, value_name = "URL", default_value = AT, env = "KULA_AT")]
+    #[arg(long, global = true, value_name = "URL", default_value = AT, env = "KULA_AT", hide_env_values = true)]
     pub at: String,
     /// How results are printed
     #[arg(long, global = true, value_name = "FORM", default_value = "human")]

@@ -2,7 +2,10 @@
 
 use super::limits::MISSING_SHOWN_MAX;
 use crate::exit::Verdict;
-use kula_node::{StartError, config::ConfigError};
+use kula_node::{
+    StartError,
+    config::{ConfigError, quoting},
+};
 use kula_operator::codes::{self, Code};
 use std::{io, net::SocketAddr, time::Duration};
 
@@ -57,7 +60,7 @@ pub enum ClusterError {
     #[error("{key} is not for --set here: {why}")]
     Reserved { key: String, why: &'static str },
     /// Nothing was changed.
-    #[error("--set takes SECTION.KEY=VALUE, not {0:?}")]
+    #[error("--set takes SECTION.KEY=VALUE, not {:?}", quoting::name(.0))]
     NotAPair(String),
     /// Nothing was changed.
     #[error(transparent)]

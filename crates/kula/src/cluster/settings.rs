@@ -1,5 +1,6 @@
 //! Compares the settings of a running node with those of `cluster.toml`, which may have changed since the node started.
 
+use kula_node::config::quoting;
 use std::collections::BTreeMap;
 
 /// The values of `--set`, by key.
@@ -23,7 +24,11 @@ impl Settings {
         let keys = self.0.keys().chain(new.0.keys().filter(|key| !self.0.contains_key(*key)));
         let value = |settings: &Settings, key| settings.0.get(key).map_or("its default", String::as_str).to_string();
         let both = keys.map(|key| (key, value(self, key), value(new, key)));
-        both.filter(|(_, old, new)| old != new).map(|(key, old, new)| format!("{key} is {old}, not {new}")).collect()
+        let told = |(key, old, new): (&String, String, String)| match quoting::holds_secret(key) {
+            true => format!("{key} has another value"),
+            false => format!("{key} is {old}, not {new}"),
+        };
+        both.filter(|(_, old, new)| old != new).map(told).collect()
     }
 }
 
@@ -47,5 +52,11 @@ mod tests {
             "gossip.interval is its default, not 2s",
         ];
         assert_eq!(old.unlike(&new), told);
+    }
+
+    #[test]
+    fn the_command_of_a_key_is_not_repeated() {
+        let [old, new] = ["one", "two"].map(|token| of(&format!("node --set encryption.key=command:{token}")));
+        assert_eq!(old.unlike(&new), ["encryption.key has another value"]);
     }
 }

@@ -59,9 +59,8 @@ fn simulated(
     set: &[String],
     global: &Global,
 ) -> Result<Verdict, Failure> {
-    let usage = |pair: &String| Failure::Usage(format!("--set takes SECTION.KEY=VALUE, not {pair:?}"));
     let pair = |pair: &String| {
-        let (key, value) = pair.split_once('=').ok_or_else(|| usage(pair))?;
+        let (key, value) = pair.split_once('=').ok_or_else(|| node::not_a_pair(pair))?;
         Ok((key.trim().to_owned(), value.trim().to_owned()))
     };
     let flags = set.iter().map(pair).collect::<Result<Vec<_>, Failure>>()?;

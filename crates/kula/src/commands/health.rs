@@ -20,7 +20,11 @@ pub fn run(wanted: &Health, global: &Global) -> Result<Verdict, Failure> {
                 return Ok(Verdict::Error);
             }
         },
-        url => url.split_once("://").map_or(url, |(_, address)| address).trim_end_matches('/').to_owned(),
+        url => {
+            // A login or a query is of no use here, and a failure would repeat it.
+            let address = url.rsplit_once('@').or(url.split_once("://")).map_or(url, |(_, address)| address);
+            address.split('?').next().unwrap_or_default().trim_end_matches('/').to_owned()
+        }
     };
     // The request holds no secret, and the certificate need not name this address.
     let tls = TlsConfig::builder().unversioned_rustls_crypto_provider(kula_tls::provider()).disable_verification(true);

@@ -6,7 +6,10 @@ use crate::{
     exit::Verdict,
     input,
 };
-use kula_node::{StartError, StartOptions, config::Layers};
+use kula_node::{
+    StartError, StartOptions,
+    config::{Layers, quoting},
+};
 use rustix::process::{Signal, set_parent_process_death_signal};
 use std::path::Path;
 
@@ -86,9 +89,13 @@ pub fn flags(node: &cli::Node, global: &Global) -> Result<Vec<(String, String)>,
         named.into_iter().filter_map(|(key, value)| Some((key.to_string(), value.clone()?))).collect();
     for pair in &node.set {
         let split = pair.split_once('=').map(|(key, value)| (key.trim().to_string(), value.trim().to_string()));
-        flags.push(split.ok_or_else(|| Failure::Usage(format!("--set takes SECTION.KEY=VALUE, not {pair:?}")))?);
+        flags.push(split.ok_or_else(|| not_a_pair(pair))?);
     }
     Ok(flags)
+}
+
+pub fn not_a_pair(text: &str) -> Failure {
+    Failure::Usage(format!("--set takes SECTION.KEY=VALUE, not {:?}", quoting::name(text)))
 }
 
 /// A path as the value of a key. A path that is no UTF-8 cannot be written in the configuration without a change.

@@ -4,7 +4,7 @@
 //! The file is parsed alone first, so that its errors point at a line. Then the other layers are added, and an error
 //! there names the flag or the variable. An unknown key is an error with a suggestion.
 
-use super::{Config, ConfigError, environment, keys};
+use super::{Config, ConfigError, environment, keys, quoting};
 use std::{collections::BTreeMap, ffi::OsString};
 
 /// The source of a value.
@@ -72,7 +72,7 @@ pub fn load(layers: &Layers) -> Result<Loaded, ConfigError> {
             let value = value.to_str().ok_or_else(|| ConfigError::Value {
                 at: variable.clone(),
                 shown: String::new(),
-                why: format!("{value:?} is not UTF-8"),
+                why: format!("{} is not UTF-8", quoting::value(key.name, value)),
             })?;
             // An unset variable of a script would otherwise create a directory that can never be encrypted.
             if key.name == "encryption.key" && value.is_empty() {
@@ -148,7 +148,7 @@ pub fn effective(loaded: &Loaded) -> Vec<(&'static keys::Key, String, Origin)> {
     let origin = |key: &keys::Key| loaded.origins.get(key.name).copied().unwrap_or(Origin::Default);
     let without_arguments = |key: &keys::Key| {
         let value = value(key);
-        let source = crate::encryption::KeySource::parse(&value).filter(|_| key.name.starts_with("encryption."));
+        let source = crate::encryption::KeySource::parse(&value).filter(|_| quoting::holds_secret(key.name));
         source.map(|source| source.to_string()).unwrap_or(value)
     };
     keys::KEYS.iter().map(|key| (key, without_arguments(key), origin(key))).collect()
@@ -193,11 +193,16 @@ fn at_line(name: &str, text: &str, error: &toml::de::Error) -> ConfigError {
     let gutter = " ".repeat(line_number.to_string().len());
     let caret = format!("{}{}", " ".repeat(column), "^".repeat(width));
     let (line, caret) = (excerpt(line), excerpt(&caret));
-    let shown = format!("{gutter} |\n{line_number} | {line}\n{gutter} | {caret}");
-    let at = format!("{name}, line {line_number}");
     let section = section_at(text, start);
     let key_of = |field: &str| if section.is_empty() { field.to_string() } else { format!("{section}.{field}") };
-    let message = excerpt(&plain(error.message(), &key_of(line.split('=').next().unwrap_or("").trim())));
+    let key = key_of(line.split('=').next().unwrap_or("").trim());
+    let (at, message) = (format!("{name}, line {line_number}"), plain(error.message(), &key));
+    let is_header = line.trim_start().starts_with('[') && !line.contains('=');
+    let (at, shown, message) = if is_header || quoting::shows_value(&key) {
+        (at, format!("{gutter} |\n{line_number} | {line}\n{gutter} | {caret}"), excerpt(&message))
+    } else {
+        (format!("{at}, column {}", column + 1), String::new(), excerpt(without_value(&message)))
+    };
     match message.strip_prefix("unknown field `").and_then(|rest| rest.split('`').next()) {
         Some(field) => {
             let key = key_of(field);
@@ -206,6 +211,12 @@ fn at_line(name: &str, text: &str, error: &toml::de::Error) -> ConfigError {
         }
         None => ConfigError::Value { at, shown, why: message },
     }
+}
+
+/// serde's message without the value that it has found.
+fn without_value(message: &str) -> &str {
+    let has_value = ["invalid type", "invalid value", "unknown value"].iter().any(|start| message.starts_with(start));
+    message.rfind("expected ").filter(|_| has_value).map_or(message, |at| &message[at..])
 }
 
 /// The beginning of a text from the file, whose lines may have any length.
@@ -231,7 +242,7 @@ fn known(name: &str) -> Result<&'static keys::Key, ConfigError> {
         return Err(ConfigError::NotThereYet { key: later.to_string() });
     }
     Err(ConfigError::UnknownKey {
-        key: name.to_string(),
+        key: quoting::name(name).to_string(),
         at: "a flag".into(),
         shown: String::new(),
         nearest: keys::nearest(name).map(str::to_string),
@@ -249,7 +260,7 @@ fn set(table: &mut toml::Table, key: &keys::Key, text: &str, at: &str) -> Result
     let refuse = |what: &str| ConfigError::Value {
         at: at.to_string(),
         shown: String::new(),
-        why: format!("{text:?} is not {what}"),
+        why: format!("{} is not {what}", quoting::value(key.name, text)),
     };
     let value = match key.kind {
         keys::Kind::Text => toml::Value::String(text.to_string()),

@@ -9,6 +9,7 @@ pub mod keys;
 mod load;
 mod memory;
 mod peer_compression;
+pub mod quoting;
 
 pub use at_rest::{AuditSection, EncryptionSection};
 pub(crate) use changeable::NodeTuner;

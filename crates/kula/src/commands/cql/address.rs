@@ -49,6 +49,9 @@ fn host(url: &str) -> String {
 
 /// `host:port` from a host and perhaps a port.
 pub fn parse(given: &str) -> Result<String, Failure> {
+    if given.contains(['@', '?']) {
+        return Err(Failure::Usage(format!("a node is named as in db1:{PORT}, without a password or a query")));
+    }
     if given.parse::<Ipv6Addr>().is_ok() {
         return Ok(format!("[{given}]:{PORT}"));
     }

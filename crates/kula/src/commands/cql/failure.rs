@@ -115,7 +115,7 @@ impl CqlFailure {
 }
 
 /// The statement has a fault, so any one of the words may be misspelt.
-fn may_hold_password(statement: &str) -> bool {
+pub(super) fn may_hold_password(statement: &str) -> bool {
     let words: Vec<&str> =
         statement.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|w| !w.is_empty()).collect();
     let is = |word: &str, names: &[&str]| names.iter().any(|name| word.eq_ignore_ascii_case(name));

@@ -2,15 +2,13 @@
 
 use super::{
     complete::{Completion, Names, complete},
+    failure::may_hold_password,
     page::escaped,
     session::Session,
     setting,
 };
 use anyhow::Context;
-use kula_cql::{
-    client::{Blocking, Options},
-    syntax::{Keyword, TokenKind, tokens},
-};
+use kula_cql::client::{Blocking, Options};
 use rustyline::{
     Behavior, CompletionType, Config, Editor, Helper, completion::Completer, error::ReadlineError,
     highlight::Highlighter, hint::Hinter, history::FileHistory, validate::Validator,
@@ -82,7 +80,7 @@ impl Terminal {
 
     /// Adds a statement or a command to the history, unless it may hold a password.
     pub fn remember(&mut self, text: &str) {
-        if tokens(text).any(|token| token.kind == TokenKind::Keyword(Keyword::Password)) {
+        if may_hold_password(text) {
             return;
         }
         let entry = if setting::is_command(text) { text.trim_end().to_string() } else { format!("{text};") };
