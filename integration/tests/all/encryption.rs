@@ -404,6 +404,54 @@ fn a_conversion_keeps_links_owners_and_plain_files_and_a_moved_node_starts_only_
 }
 
 #[test]
+fn a_conversion_spoils_nothing_of_the_operator_and_its_advice_on_a_linked_commit_log_works() {
+    let sandbox = Sandbox::new("encryption_foreign");
+    let [volume, log] = ["volume", "log-volume"].map(|name| sandbox.directory.join(name));
+    let (data, link) = (sandbox.data(), |to: &Path, at: PathBuf| std::os::unix::fs::symlink(to, at).unwrap());
+    ["lost+found", "keys", ".snapshot"].iter().for_each(|name| fs::create_dir_all(volume.join(name)).unwrap());
+    link(&volume, data.clone());
+    let kept = ["lost+found/1", "keys/master.key", "keys/next.key", ".snapshot/hourly"];
+    kept.iter().for_each(|name| fs::write(data.join(name), "ab".repeat(32)).unwrap());
+    let key = format!("file:{}", data.join("keys/master.key").display());
+    assert!(succeeds(encrypt(&data, &key).arg("--allow-new")).contains("nothing to encrypt"));
+    let move_log_out = || {
+        fs::rename(data.join("commitlog"), &log).unwrap();
+        link(&log, data.join("commitlog"));
+    };
+    assert!(Node::start(&sandbox, &[]).stop().success());
+    move_log_out();
+    let node = Node::start(&sandbox, &[]);
+    run_task(&node, "snapshot");
+    assert_eq!(node.put("/kv/kv/default/canary", MARK).status, 204);
+    node.kill();
+
+    fails_with(&mut encrypt(&data, &key), &["K0632", "commitlog", "back after the command"]);
+    fs::remove_file(data.join("commitlog")).unwrap();
+    fs::rename(&log, data.join("commitlog")).unwrap();
+    for (name, file) in [
+        ("backups", "backups/kula-backup"),
+        ("commitlog.old", "commitlog.old/1.log"),
+        ("shard-000.old", "shard-000.old/manifest"),
+        ("snapshots/monday", "snapshots/monday/identity"),
+        ("snapshots/monday.tar", "snapshots/monday.tar"),
+    ] {
+        fs::create_dir_all(data.join(file).parent().unwrap()).unwrap();
+        fs::write(data.join(file), "mine").unwrap();
+        let before = contents(&volume);
+        fails_with(&mut encrypt(&data, &key), &["K0632", name, "move it out"]);
+        assert!(contents(&volume) == before, "{name}");
+        fs::rename(data.join(name), sandbox.directory.join(name.replace('/', "-"))).unwrap();
+    }
+    assert_eq!(json_of(&mut encrypt(&data, &key))["left"], json!([".snapshot", "keys"]));
+    assert_eq!(kept.map(|name| fs::read_to_string(data.join(name)).unwrap()), kept.map(|_| "ab".repeat(32)));
+    assert_nowhere(&volume, MARK);
+
+    move_log_out();
+    let node = Node::start(&sandbox, &["--set", &format!("encryption.key={key}")]);
+    assert_eq!(node.get("/kv/kv/default/canary").text(), MARK);
+}
+
+#[test]
 fn a_cluster_becomes_encrypted_node_by_node_and_no_request_fails() {
     let sandboxes = Sandboxes::new("encryption_converts", 4);
     let setting = format!("encryption.key={}", master_key(&sandboxes.home, 1));

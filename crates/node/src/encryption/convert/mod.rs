@@ -49,6 +49,8 @@ pub enum ConvertError {
     Nested,
     #[error("{name} in the data directory is a link, a mount point or a special file")]
     Elsewhere { name: String },
+    #[error("{name} in the data directory is not the node's, and would become unreadable")]
+    Unknown { name: String },
     #[error("the copy of {name} differs from its original, which stays in use")]
     Differs { name: String },
     #[error("kula encrypt has not finished with this directory")]
@@ -66,6 +68,7 @@ impl ConvertError {
             | ConvertError::TargetInUse { .. }
             | ConvertError::Nested
             | ConvertError::Elsewhere { .. }
+            | ConvertError::Unknown { .. }
             | ConvertError::Differs { .. }
             | ConvertError::Unfinished
             | ConvertError::Moved { .. } => codes::ENCRYPTION_REFUSED,
@@ -82,8 +85,9 @@ impl ConvertError {
             ConvertError::TargetInUse { .. } => "name an empty or a new directory",
             ConvertError::Nested => "name a directory elsewhere; without --to the data is encrypted where it is",
             ConvertError::Elsewhere { .. } => {
-                "put its files into the data directory itself, or move it out if it is not the node's"
+                "move its files into a plain folder of that name, and back after the command; if it is not the node's, move it out"
             }
+            ConvertError::Unknown { .. } => "move it out of the data directory, and run the command again",
             ConvertError::Differs { .. } => "check the disk, and run the command again",
             ConvertError::Unfinished => "run the same kula encrypt again, which finishes",
             ConvertError::Moved { .. } => {

@@ -6,9 +6,14 @@ use super::{
 };
 use crate::StartError;
 use kula_disk::{Access, Disk, DiskError};
+use kula_storage::SnapshotId;
+use std::path::Path;
 
 /// The folder of the audit files, unless a setting names another.
 const AUDIT: &str = "audit";
+const SNAPSHOTS: &str = "snapshots";
+/// The folders that a node makes in the root, beside those of its shards.
+const FOLDERS: [&str; 8] = [AUDIT, "changes", "changes-bulk", "commitlog", "deleted", "hints", "replay", SNAPSHOTS];
 
 pub(super) struct Entry {
     pub name: String,
@@ -45,13 +50,16 @@ impl Survey {
                 let is_elsewhere =
                     attributes.kind == Kind::Other || (attributes.kind == Kind::Folder && attributes.device != device);
                 let is_plain = is_in_audit || part == AUDIT;
-                if foreign.contains(&name)
+                let is_unknown = is_unknown(&folder, &part, attributes.kind);
+                if foreign.iter().any(|path| *path == name || (is_unknown && Path::new(path).starts_with(&name)))
                     || (is_elsewhere && is_plain)
                     || is_foreign(disk, &name, &attributes).on_disk()?
                 {
                     survey.left.push(name);
                 } else if is_elsewhere {
                     return Err(ConvertError::Elsewhere { name }.into());
+                } else if is_unknown {
+                    return Err(ConvertError::Unknown { name }.into());
                 } else {
                     folders.extend((attributes.kind == Kind::Folder).then(|| (name.clone(), is_plain)));
                     survey.entries.push(Entry { name, attributes, is_plain });
@@ -82,10 +90,23 @@ impl Survey {
     }
 }
 
-/// Whether no node can have made this: a name that a disk refuses, a folder of certificates, or a file in the root that is
-/// no state file. A damaged state file and a spare lack the magic, so their names count too.
+/// Whether this is a folder of the root, or a name among the snapshots, that no node is known to make. It is refused and
+/// not left out, because a node's folder that `FOLDERS` lacks would otherwise be lost.
+fn is_unknown(folder: &str, part: &str, kind: Kind) -> bool {
+    match folder {
+        "" => {
+            let is_shard = part.strip_prefix("shard-").is_some_and(|number| number.parse::<u16>().is_ok());
+            kind == Kind::Folder && !is_shard && !FOLDERS.contains(&part)
+        }
+        SNAPSHOTS => part.parse::<SnapshotId>().is_err(),
+        _ => false,
+    }
+}
+
+/// Whether no node can have made this: a name that a disk refuses, a hidden name or a folder of certificates in the root, or
+/// a file there that is no state file. A damaged state file and a spare lack the magic, so their names count too.
 fn is_foreign(disk: &dyn Disk, name: &str, attributes: &Attributes) -> Result<bool, DiskError> {
-    if let Err(DiskError::InvalidName { .. }) = disk.exists(name) {
+    if name.starts_with('.') || matches!(disk.exists(name), Err(DiskError::InvalidName { .. })) {
         return Ok(true);
     }
     let is_state = name.starts_with("identity") || name.starts_with("ring.") || name.contains(".state");
