@@ -87,6 +87,8 @@ pub struct Drill<'a> {
     pub consumers: Vec<Consumer>,
     /// The archive and its followers; None in a seed without restores to a time.
     pub archive: Option<Archive>,
+    /// Whether every table of the story's keyspace is audited.
+    pub is_audited: bool,
 }
 
 impl<'a> Drill<'a> {
@@ -116,6 +118,7 @@ impl<'a> Drill<'a> {
             is_over: false,
             consumers: Vec::new(),
             archive: None,
+            is_audited: false,
         })
     }
 

@@ -6,6 +6,7 @@
 
 mod actions;
 mod archive;
+mod audit;
 mod backlog;
 mod check;
 mod consumer;

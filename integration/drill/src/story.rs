@@ -3,7 +3,7 @@
 use crate::{
     actions::{self, ACTIONS},
     archive::{self, Archive},
-    consumer,
+    audit, consumer,
     dice::Dice,
     draw::layout::{Fleet, Layout},
     drill::{Drill, Record},
@@ -50,6 +50,7 @@ pub fn act(seed: u64, sandbox: &Sandbox, record: &mut Record) -> Outcome {
     let layout = fleet.as_ref().map_or(Layout::one_rack(size), |fleet| fleet.layout.clone());
     let mut drill = Drill::start_cluster(dice, sandbox, record, &layout, is_sealed)?;
     (drill.fleet, drill.archive) = (fleet, Archive::of_seed(seed, sandbox));
+    drill.is_audited = !sandbox.has_mutant() && !seed.is_multiple_of(3);
     drill.count_if(drill.is_never_whole(), "stories with a node down at every step");
     drill.count_if(drill.cluster.ring().racks(0) > 1, "stories with racks");
     drill.count_if(drill.cluster.ring().racks(1) > 0, "stories with two data centres");
@@ -72,6 +73,7 @@ pub fn act(seed: u64, sandbox: &Sandbox, record: &mut Record) -> Outcome {
             return Ok(());
         }
         actions::outage::keep_going(&mut drill)?;
+        audit::take_turn(&mut drill, seed, step)?;
         if drill.fleet.is_some() && step >= held_from && actions::held::take_turn(&mut drill)? {
             held_from = step + STEPS_BETWEEN_HELD;
         }
@@ -86,5 +88,9 @@ pub fn act(seed: u64, sandbox: &Sandbox, record: &mut Record) -> Outcome {
     actions::close(&mut drill)?;
     consumer::take_turn(&mut drill, seed, step, true)?;
     archive::close(&mut drill, seed, step)?;
-    if drill.is_over || sandbox.has_mutant() { Ok(()) } else { crate::epilogue::follow(&mut drill, seed) }
+    if drill.is_over || sandbox.has_mutant() {
+        return Ok(());
+    }
+    audit::close(&mut drill)?;
+    crate::epilogue::follow(&mut drill, seed)
 }

@@ -113,7 +113,11 @@ pub fn create_type(drill: &mut Drill, user: UserType) -> Outcome {
 }
 
 pub fn create_table(drill: &mut Drill, name: &str, definition: Definition) -> Outcome {
-    drill.execute(&definition.create_table(name))?;
+    let mut statement = definition.create_table(name);
+    if drill.is_audited {
+        statement += if statement.contains(" WITH ") { " AND audit = 'all'" } else { " WITH audit = 'all'" };
+    }
+    drill.execute(&statement)?;
     definition.columns.iter().filter(|it| it.is_indexed).try_for_each(|it| index(drill, name, &it.name))?;
     let table = Table::new(definition, drill.next_serial(), drill.cluster.down());
     drill.keyspace_mut().tables.insert(name.into(), table);

@@ -4,11 +4,15 @@
 use super::write;
 use crate::{
     check::Reader,
+    consumer::now,
     draw::writes::Statement,
     drill::Drill,
     failure::{Failure, Outcome},
     model::rows::{Log, Write},
-    world::node::connect,
+    world::{
+        node::connect,
+        requests::{Answer, Requests},
+    },
 };
 use kula_cql_protocol::{
     client::{Blocking, ClientError},
@@ -42,8 +46,8 @@ pub struct Raced {
 pub fn against(drill: &mut Drill, name: &str, ending: &str) -> Outcome<Vec<Raced>> {
     let mut clients = Vec::new();
     for client in 0..CLIENTS {
-        let address = &drill.cluster.up().cycle().nth(client).unwrap().address;
-        let cql = connect(address).map_err(|error| Failure::Stuck(error.to_string()))?;
+        let node = drill.cluster.up().cycle().nth(client).unwrap();
+        let cql = (connect(&node.address).map_err(|error| Failure::Stuck(error.to_string()))?, node.requests());
         let mut writer = write::writer(drill, name);
         clients.push((cql, Vec::from_iter((0..STATEMENTS_PER_CLIENT_MAX).map(|_| writer.racing()))));
     }
@@ -65,12 +69,19 @@ pub fn against(drill: &mut Drill, name: &str, ending: &str) -> Outcome<Vec<Raced
     })
 }
 
-fn send(cql: &Blocking, statements: Vec<Statement>, phase: &AtomicU8, started: &Barrier) -> Vec<Raced> {
+fn send(
+    (cql, requests): &(Blocking, Requests),
+    statements: Vec<Statement>,
+    phase: &AtomicU8,
+    started: &Barrier,
+) -> Vec<Raced> {
     let mut raced = Vec::new();
     for (index, statement) in statements.into_iter().enumerate() {
         let began = phase.load(SeqCst);
+        let sent = now();
         let answer = cql.query(&statement.text);
         let (is_acknowledged, ended) = (answer.is_ok(), phase.load(SeqCst));
+        requests.note(&statement.text, sent, Answer::of(&answer));
         if index == 0 {
             started.wait();
         }

@@ -18,6 +18,7 @@ use crate::{
     failure::{Outcome, wrong},
     logs::Logs,
     model::{keyspace::Table, schema::KEYSPACE},
+    world::requests::Answer,
     world::{HANG, pause, text},
 };
 use serde_json::Value;
@@ -214,7 +215,10 @@ impl Consumer {
         let others = drill.cluster.up().filter(|node| node.name != self.node);
         let node = dice.any(others).unwrap_or(drill.node());
         let options = Options { form: self.mirror.form, is_once, ..Options::default() };
+        let began = now();
         let stream = Stream::open(&node.url(), &self.name, self.cursor.as_deref(), options);
+        let answer = if stream.is_accepted { Answer::Done } else { Answer::Missing };
+        node.requests().note(&format!("GET /changes/{KEYSPACE}/{}", self.name), began, answer);
         let is_elsewhere = std::mem::replace(&mut self.node, node.name.clone()) != node.name;
         let verb = if self.cursor.is_some() { "resumes" } else { "begins with a snapshot" };
         self.tell(drill, &format!("{verb} at {}{}", self.node, if is_once { ", to catch up" } else { "" }));

@@ -17,7 +17,11 @@ const SILENCE_MAX: Duration = Duration::from_secs(10);
 pub type Micros = i64;
 
 /// Its connection is closed at the first line after its drop.
-pub struct Stream(Receiver<Line>);
+pub struct Stream {
+    lines: Receiver<Line>,
+    /// Whether the node has answered with success.
+    pub is_accepted: bool,
+}
 
 /// An event. A refused request is an `error` event, and a broken connection is one with the status 503.
 pub struct Line {
@@ -70,17 +74,16 @@ impl Stream {
             }
             send(&sender, last);
         });
-        answer.recv_timeout(HANG).ok();
-        Stream(lines)
+        Stream { lines, is_accepted: answer.recv_timeout(HANG).is_ok() }
     }
 
     /// The lines that have arrived.
     pub fn arrived(&self) -> Vec<Line> {
-        self.0.try_iter().collect()
+        self.lines.try_iter().collect()
     }
 
     pub fn wait(&self) -> Line {
-        self.0.recv_timeout(SILENCE_MAX).unwrap_or_else(|error| Line { event: broken(error), arrived: now() })
+        self.lines.recv_timeout(SILENCE_MAX).unwrap_or_else(|error| Line { event: broken(error), arrived: now() })
     }
 }
 

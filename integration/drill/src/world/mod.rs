@@ -4,6 +4,7 @@ pub mod cluster;
 pub mod command;
 pub mod definitions;
 pub mod node;
+pub mod requests;
 pub mod sandbox;
 pub mod store;
 

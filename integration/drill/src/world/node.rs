@@ -1,7 +1,12 @@
 //! One node: its process, and clients of its HTTP and CQL ports.
 
-use super::{HANG, pause, sandbox::Sandbox};
+use super::{
+    HANG, pause,
+    requests::{Answer, Requests},
+    sandbox::Sandbox,
+};
 use crate::{
+    consumer::now,
     failure::{Outcome, stuck},
     model::ring::{DATACENTRES, Place},
 };
@@ -83,6 +88,7 @@ impl Node {
         if let Some(mut process) = self.process.take() {
             process.kill().ok();
             process.wait().ok();
+            self.requests().note_end(true);
         }
     }
 
@@ -93,7 +99,12 @@ impl Node {
         kill_process(Pid::from_child(process), Signal::TERM).unwrap();
         super::wait_for("a node to end", || process.try_wait().unwrap().ok_or("it runs".into()))?;
         self.process = None;
+        self.requests().note_end(false);
         Ok(())
+    }
+
+    pub fn requests(&self) -> Requests {
+        Requests::of_node(&self.directory)
     }
 
     /// Adds a setting for the next start.
@@ -125,8 +136,13 @@ impl Node {
         let mut connection = self.cql.borrow_mut();
         let mut cql = connection.take().map_or_else(|| connect(&self.address), Ok)?;
         cql.options.consistency = level;
-        let pages =
-            cql.pages(text).map(|page| page?.texts()).take_while(|page| !page.as_ref().is_ok_and(Vec::is_empty));
+        let mut began = now();
+        let note = |page: &Result<_, _>| {
+            self.requests().note(text, began, Answer::of(page));
+            began = now();
+        };
+        let pages = cql.pages(text).inspect(note).map(|page| page?.texts());
+        let pages = pages.take_while(|page| !page.as_ref().is_ok_and(Vec::is_empty));
         let rows = pages.collect::<Result<Vec<_>, _>>().map(|pages| pages.concat());
         *connection = matches!(rows, Ok(_) | Err(ClientError::Node(_))).then_some(cql);
         rows
