@@ -11,6 +11,8 @@ const SECONDS_MAX: &str = "900";
 const PLACED_KEYS: u32 = 20;
 /// The login of the clients in a secure cluster.
 const ROLE: &str = "app";
+/// The superuser of setup scripts, with the same password.
+const ADMIN: &str = "setup";
 const PASSWORD: &str = "only for this test";
 
 #[derive(Args)]
@@ -164,6 +166,7 @@ fn store_events(cluster: &Cluster) -> anyhow::Result<()> {
 /// Makes the clients' role. It may write only in the keyspaces that it creates.
 fn make_role(cluster: &Cluster) -> anyhow::Result<()> {
     cluster.kula(&["cql", "-e", &format!("CREATE ROLE {ROLE} WITH LOGIN = true AND PASSWORD = '{PASSWORD}'")])?;
+    cluster.kula(&["cql", "-e", &format!("CREATE USER {ADMIN} WITH PASSWORD '{PASSWORD}' SUPERUSER")])?;
     cluster.kula(&["grant", "CREATE,DROP,SELECT", "on", "all", "keyspaces", "to", ROLE]).map(drop)
 }
 
@@ -175,6 +178,7 @@ fn scenario(driver: Driver, root: &Path, cluster: &Cluster) -> Command {
         .env("KULA", &cluster.binary)
         .env("CLUSTER", &cluster.directory)
         .envs(cluster.certs.iter().map(|certs| ("CA", certs.join("ca.crt"))))
+        .envs(cluster.certs.iter().map(|_| ("ADMIN", ADMIN)))
         .envs([("ROLE", ROLE), ("PASSWORD", PASSWORD)]);
     script
 }
