@@ -3,6 +3,7 @@
 //! No role gets more access than it has in the source. Each statement can be repeated, so a second run adds what is new.
 
 mod plan;
+mod rights;
 
 use crate::{Cluster, MigrateError};
 use plan::{Part, Source, Step, Target};
@@ -46,10 +47,11 @@ impl Roles {
 
     /// The target must have the schema by now, because a grant needs its keyspace or table.
     pub async fn copy_to(&self, target: &Cluster) -> Result<RolesOutcome, MigrateError> {
-        let roles = target.rows("SELECT role FROM system_auth.roles").await?;
+        let roles = target.rows("SELECT * FROM system_auth.roles").await?;
+        let permissions = target.rows("SELECT * FROM system_auth.role_permissions").await?;
         let mut data = names(target, "system_schema.tables", "table_name").await?;
         data.extend(names(target, "system_schema.keyspaces", "keyspace_name").await?);
-        let known = Target { roles: roles.iter().map(|row| text(row, "role").to_owned()).collect(), data };
+        let known = Target { roles, permissions, data };
         let (steps, mut outcome) = plan::of(&self.0, &known);
         for Step { part, subject, statement } in steps {
             let refusal =
@@ -74,4 +76,8 @@ async fn names(cluster: &Cluster, table: &str, column: &str) -> Result<BTreeSet<
 
 fn text<'a>(row: &'a Value, column: &str) -> &'a str {
     row[column].as_str().unwrap_or_default()
+}
+
+fn texts<'a>(row: &'a Value, column: &str) -> Vec<&'a str> {
+    row[column].as_array().into_iter().flatten().filter_map(Value::as_str).collect()
 }

@@ -1,6 +1,6 @@
 //! From the rows of a source's `system_auth` to the statements that create its roles in Kula. Pure.
 
-use super::{RolesOutcome, text};
+use super::{RolesOutcome, rights::Rights, text, texts};
 use kula_access::{Password, PasswordHash, Permission, RoleName};
 use kula_types::Secret;
 use serde_json::Value;
@@ -8,6 +8,8 @@ use std::collections::BTreeSet;
 
 /// The name and the password of the superuser that every Cassandra begins with.
 const DEFAULT: &str = "cassandra";
+/// The reason why nobody becomes a member of a role, or gets a permission on it.
+const WIDER: &str = "the target has that role already, with more access than in the source";
 
 /// The rows of `roles`, `role_permissions`, `network_permissions` and `cidr_permissions`.
 #[derive(Default)]
@@ -20,7 +22,8 @@ pub(super) struct Source {
 
 #[derive(Default)]
 pub(super) struct Target {
-    pub roles: BTreeSet<String>,
+    pub roles: Vec<Value>,
+    pub permissions: Vec<Value>,
     /// `KEYSPACE` and `KEYSPACE/TABLE`.
     pub data: BTreeSet<String>,
 }
@@ -41,6 +44,8 @@ pub(super) enum Part {
 /// The statements in their order, and the outcome as far as it is known before them.
 pub(super) fn of(source: &Source, target: &Target) -> (Vec<Step>, RolesOutcome) {
     let (mut steps, mut outcome, mut copied) = (Vec::new(), RolesOutcome::default(), BTreeSet::new());
+    let (rights, present) =
+        (Rights::new(&source.roles, &source.permissions), Rights::new(&target.roles, &target.permissions));
     for row in &source.roles {
         let name = text(row, "role");
         if name == RoleName::OPERATOR {
@@ -49,11 +54,11 @@ pub(super) fn of(source: &Source, target: &Target) -> (Vec<Step>, RolesOutcome) 
             continue;
         }
         copied.insert(name);
-        if target.roles.contains(name) {
+        if present.has(name) {
             outcome.existing += 1;
             continue;
         }
-        let (login, hash, difference) = login_of(source, row);
+        let (login, hash, difference) = login_of(source, row, rights.is_superuser(name));
         outcome.differences.extend(difference.map(|why| format!("role {name} {why}")));
         let password = hash.map(|hash| format!(" AND HASHED PASSWORD = {}", literal(hash))).unwrap_or_default();
         let options = format!("LOGIN = {login} AND SUPERUSER = {}{password}", row["is_superuser"] == true);
@@ -64,9 +69,15 @@ pub(super) fn of(source: &Source, target: &Target) -> (Vec<Step>, RolesOutcome) 
         let statement = format!("GRANT {what} TO {}", literal(role));
         steps.push(Step { part, subject: statement.clone(), statement: statement.into() });
     };
+    let wider = BTreeSet::from_iter(copied.iter().copied().filter(|name| present.exceeds(&rights, name)));
     for row in source.roles.iter().filter(|row| copied.contains(text(row, "role"))) {
         for parent in texts(row, "member_of").into_iter().filter(|parent| copied.contains(parent)) {
-            grant(Part::Membership, literal(parent), text(row, "role"));
+            let role = text(row, "role");
+            if wider.contains(parent) {
+                outcome.differences.push(format!("membership in {parent} of role {role} is left out: {WIDER}"));
+            } else {
+                grant(Part::Membership, literal(parent), role);
+            }
         }
     }
     for row in source.permissions.iter().filter(|row| copied.contains(text(row, "role"))) {
@@ -75,6 +86,9 @@ pub(super) fn of(source: &Source, target: &Target) -> (Vec<Step>, RolesOutcome) 
             |what: &str, why| outcome.differences.push(format!("{what} on {name} of role {role} is left out: {why}"));
         match resource_of(name, &copied, target) {
             _ if permissions.is_empty() => {}
+            _ if name.strip_prefix("roles/").is_some_and(|on| wider.contains(on)) => {
+                leave_out(&permissions.join(","), WIDER)
+            }
             Err(why) => leave_out(&permissions.join(","), why),
             Ok(on) => {
                 let (known, others): (Vec<_>, Vec<_>) =
@@ -90,12 +104,12 @@ pub(super) fn of(source: &Source, target: &Target) -> (Vec<Step>, RolesOutcome) 
 }
 
 /// Whether the role may log in, its hash, and the reason if either differs from the source.
-fn login_of<'a>(source: &Source, row: &'a Value) -> (bool, Option<&'a str>, Option<String>) {
+fn login_of<'a>(source: &Source, row: &'a Value, is_superuser: bool) -> (bool, Option<&'a str>, Option<String>) {
     let (name, login, given) = (text(row, "role"), row["can_login"] == true, row["salted_hash"].as_str());
     let hash = given.map(PasswordHash::of_bcrypt);
     let is_default = |hash: &PasswordHash| Password::new(DEFAULT.as_bytes()).is_ok_and(|known| hash.matches(&known));
     // A check takes 60 ms, so only the roles that may be the default superuser or a copy of it get one.
-    if (name == DEFAULT || row["is_superuser"] == true) && matches!(&hash, Some(Ok(hash)) if is_default(hash)) {
+    if (name == DEFAULT || is_superuser) && matches!(&hash, Some(Ok(hash)) if is_default(hash)) {
         return (false, None, Some("has no login and no password, because its password is the default".into()));
     }
     let usable = given.filter(|_| matches!(hash, Some(Ok(_))));
@@ -150,10 +164,6 @@ fn resource_of(name: &str, roles: &BTreeSet<&str>, target: &Target) -> Result<St
     })
 }
 
-fn texts<'a>(row: &'a Value, column: &str) -> Vec<&'a str> {
-    row[column].as_array().into_iter().flatten().filter_map(Value::as_str).collect()
-}
-
 fn literal(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }
@@ -193,7 +203,8 @@ mod tests {
             networks: vec![json!({ "role": "office", "cidr_groups": ["lan"] })],
             ..Source::default()
         };
-        let (statements, outcome) = planned(&source, &Target { roles: ["there".into()].into(), ..Target::default() });
+        let (statements, outcome) =
+            planned(&source, &Target { roles: vec![json!({ "role": "there" })], ..Target::default() });
         let expected = [
             "'cassandra' WITH LOGIN = false AND SUPERUSER = true",
             "'o''dba' WITH LOGIN = true AND SUPERUSER = true AND HASHED PASSWORD = 'HASH'",
@@ -207,6 +218,38 @@ mod tests {
     }
 
     #[test]
+    fn a_superuser_by_membership_keeps_no_known_password() {
+        let member = json!({ "role": "ann", "can_login": true, "salted_hash": KNOWN, "member_of": ["team"] });
+        let roles = vec![member, json!({ "role": "team", "member_of": ["dba"] }), role("dba", true, OLD)];
+        let (statements, _) = planned(&Source { roles, ..Source::default() }, &Target::default());
+        assert_eq!(statements[0], "CREATE ROLE IF NOT EXISTS 'ann' WITH LOGIN = false AND SUPERUSER = false");
+    }
+
+    #[test]
+    fn nobody_gains_the_access_of_a_role_that_only_shares_its_name() {
+        let grant =
+            |role: &str, resource: &str| json!({ "role": role, "resource": resource, "permissions": ["ALTER"] });
+        let parents = ["admin", "writers", "nested", "same", "dba"];
+        let mut roles = Vec::from_iter(parents.map(|name| json!({ "role": name, "is_superuser": name == "dba" })));
+        let mut present = roles.clone();
+        roles.push(json!({ "role": "app", "member_of": parents }));
+        (present[0]["is_superuser"], present[2]["member_of"]) = (true.into(), json!(["writers"]));
+        let source = Source {
+            roles,
+            permissions: vec![grant("same", "data"), grant("app", "roles/admin")],
+            ..Source::default()
+        };
+        let permissions = vec![grant("writers", "data"), grant("same", "data"), grant("dba", "roles")];
+        let (statements, outcome) = planned(&source, &Target { roles: present, permissions, data: BTreeSet::new() });
+        assert_eq!(
+            statements[1..],
+            ["GRANT 'same' TO 'app'", "GRANT 'dba' TO 'app'", "GRANT ALTER ON ALL KEYSPACES TO 'same'"]
+        );
+        let listed = Vec::from_iter(outcome.differences.iter().filter_map(|it| it.split(' ').nth(2)));
+        assert_eq!(listed, ["admin", "writers", "nested", "roles/admin"]);
+    }
+
+    #[test]
     fn a_grant_is_made_on_its_own_resource_or_is_listed() {
         let on = |resource: &str| json!({ "role": "app", "resource": resource, "permissions": ["SELECT"] });
         let made = ["data", "data/Shop", "data/Shop/*", "data/Shop/t", "data/system_traces", "roles/a/b"];
@@ -217,7 +260,8 @@ mod tests {
             ..Source::default()
         };
         let data = ["Shop".into(), "Shop/t".into()].into();
-        let (statements, outcome) = planned(&source, &Target { roles: ["app".into(), "a/b".into()].into(), data });
+        let roles = vec![json!({ "role": "app" }), json!({ "role": "a/b" })];
+        let (statements, outcome) = planned(&source, &Target { roles, permissions: Vec::new(), data });
         let expected = [
             "'a/b'",
             "SELECT ON ALL KEYSPACES",
