@@ -463,6 +463,29 @@ fn a_team_keeps_its_hash_its_script_and_its_client_without_tls() {
 }
 
 #[test]
+fn a_script_that_locks_the_default_superuser_goes_on() {
+    let cluster = Secure::up_with("roles_default", 1, &["cql.tls=optional"]);
+    let operator = cql(&cluster, None, Version::V5).unwrap();
+    for text in [
+        "ALTER ROLE cassandra WITH SUPERUSER = false AND LOGIN = false",
+        "ALTER USER cassandra WITH PASSWORD 'long and random' NOSUPERUSER",
+        "ALTER ROLE cassandra WITH PASSWORD = 'long and random'",
+        "DROP ROLE cassandra",
+        "DROP USER 'cassandra'",
+    ] {
+        let warnings = operator.query(text).unwrap().warnings;
+        assert!(warnings[0].contains("no default superuser"), "{text}: {warnings:?}");
+    }
+    refused(plain(&cluster, "cassandra", "long and random"), ErrorKind::BadCredentials, "K0151");
+    for text in ["ALTER ROLE cassandra WITH LOGIN = true", "ALTER ROLE casandra WITH LOGIN = false"] {
+        refused(operator.query(text), ErrorKind::Invalid, "K0450");
+    }
+    operator.query("CREATE USER cassandra WITH PASSWORD 'long and random'").unwrap();
+    operator.query("ALTER ROLE cassandra WITH LOGIN = false").unwrap();
+    refused(plain(&cluster, "cassandra", "long and random"), ErrorKind::BadCredentials, "K0151");
+}
+
+#[test]
 fn the_cql_port_requires_tls_by_default_and_can_be_without_it() {
     for (settings, takes_plain) in [(&[][..], false), (&["cql.tls=off"][..], true)] {
         let cluster = Secure::up_with(&format!("roles_port_{takes_plain}"), 1, settings);

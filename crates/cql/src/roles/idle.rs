@@ -7,6 +7,9 @@ use crate::{
 };
 use kula_access::{AccessError, Change, Permission, Principal, Privilege, Resource, Rights, RoleName, RoleOptions};
 
+/// The superuser that every Cassandra begins with.
+const DEFAULT_SUPERUSER: &str = "cassandra";
+
 #[derive(Clone, Debug)]
 pub struct Idle {
     /// The text for the audit.
@@ -83,6 +86,27 @@ impl Idle {
             is_conditional: false,
             warning: format!("this statement has no effect: {why}"),
         }
+    }
+
+    /// A statement that locks or drops Cassandra's default superuser, unless somebody has created such a role.
+    pub fn on_default_superuser(change: &Change, rights: &Rights) -> Option<Idle> {
+        let (role, permission) = match change {
+            Change::Alter { role, options } if ![options.login, options.superuser].contains(&Some(true)) => {
+                (role, Permission::Alter)
+            }
+            Change::Drop { role } => (role, Permission::Drop),
+            _ => return None,
+        };
+        (role.as_str() == DEFAULT_SUPERUSER && rights.get(DEFAULT_SUPERUSER).is_none()).then(|| Idle {
+            command: change.to_string(),
+            role: role.clone(),
+            permission,
+            resource: Resource::Role(role.to_string()),
+            is_conditional: true,
+            warning: format!(
+                "this statement has no effect: Kula has no default superuser, and this node knows no role {role}"
+            ),
+        })
     }
 
     /// Returns the warning for the client, or the refusal that a change would have met.

@@ -456,19 +456,23 @@ impl Request {
 
     async fn roles(&self, plan: &roles::Plan, columns: RowsMetadata) -> Result<QueryResult, AccessError> {
         let Caller { access, principal, .. } = self.caller.as_ref().ok_or(AccessError::Off)?;
+        let take_idle = |idle: &roles::Idle| {
+            let warning = idle.check(principal, &access.rights());
+            let report = |error: &AccessError| self.origin().report(Some(error.code()), || idle.command.clone());
+            self.warnings.borrow_mut().push(warning.inspect_err(report)?);
+            Ok(QueryResult::Void)
+        };
         let (change, is_conditional) = match plan {
             roles::Plan::List(listing) => {
                 let rows = listing.rows(&access.rights(), principal, columns).map(QueryResult::Rows);
                 return rows.inspect_err(|error| self.origin().report(Some(error.code()), || "LIST".into()));
             }
-            roles::Plan::Idle(idle) => {
-                let warning = idle.check(principal, &access.rights());
-                let report = |error: &AccessError| self.origin().report(Some(error.code()), || idle.command.clone());
-                self.warnings.borrow_mut().push(warning.inspect_err(report)?);
-                return Ok(QueryResult::Void);
-            }
+            roles::Plan::Idle(idle) => return take_idle(idle),
             roles::Plan::Change { change, is_conditional } => (change, *is_conditional),
         };
+        if let Some(idle) = roles::Idle::on_default_superuser(change, &access.rights()) {
+            return take_idle(&idle);
+        }
         self.receipt.keep(self.shared().parts.access_log.record_role_change(
             self.as_client(),
             change,
