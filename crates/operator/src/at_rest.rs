@@ -18,10 +18,19 @@ pub(crate) fn master_keys(membership: &Membership, status: &Status) -> BTreeMap<
     status.nodes.iter().filter_map(of_node).collect()
 }
 
-pub(crate) fn unencrypted_warning(names: &[String]) -> Option<String> {
-    let next = "see docs/operate/encryption.md";
-    (!names.is_empty())
-        .then(|| format!("data lies in the clear at {}, although other members are encrypted; {next}", listed(names)))
+/// A node is converted while it is stopped, so only one that answers is known to be plain now.
+pub(crate) fn unencrypted_warning(names: &[String], status: &Status) -> Option<String> {
+    let answers = |name: &String| status.nodes.iter().any(|node| node.name == *name && node.stage.is_some());
+    let (answering, silent): (Vec<_>, Vec<_>) = names.iter().cloned().partition(answers);
+    let places = match (answering.is_empty(), silent.is_empty()) {
+        (true, true) => return None,
+        (false, true) => format!("lies in the clear at {}", listed(&answering)),
+        (true, false) => format!("lay in the clear at {} when last heard", listed(&silent)),
+        (false, false) => {
+            format!("lies in the clear at {}, and did at {} when last heard", listed(&answering), listed(&silent))
+        }
+    };
+    Some(format!("data {places}, although other members are encrypted; see docs/operate/encryption.md"))
 }
 
 /// Names the nodes that refuse audited requests. Their replicas serve, so nothing else in a status shows them.

@@ -190,7 +190,7 @@ impl Operator {
         status.warnings.extend(crate::at_rest::audit_warning(&membership, &status));
         let (master_keys, unencrypted) =
             (crate::at_rest::master_keys(&membership, &status), self.unencrypted_members());
-        status.warnings.extend(crate::at_rest::unencrypted_warning(&unencrypted));
+        status.warnings.extend(crate::at_rest::unencrypted_warning(&unencrypted, &status));
         status.warnings.extend(self.keyless_warning().into_iter().chain(self.force_warning()));
         crate::seals::StatusWithSeal { status, seal: seals.view(), followers, master_keys, moves }
     }

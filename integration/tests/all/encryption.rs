@@ -545,10 +545,14 @@ fn a_founder_or_a_replacement_without_the_key_gets_data_only_with_its_operators_
     assert_nowhere(&sandboxes.of(3).data(), MARK);
 
     drop(successor);
-    let _successor = spawn(3, word);
+    let successor = spawn(3, word);
     wait_for("the commit", HANG, || commit().output().unwrap().status.success());
     assert!(member.get("/v1/status").json()["warnings"].to_string().contains("data lies in the clear at n3"));
     wait_for("the metric", HANG, || member.get("/metrics").text().contains("kula_unencrypted_members 1"));
+    drop(successor);
+    wait_for("the warning", HANG, || {
+        member.get("/v1/status").text().contains("lay in the clear at n3 when last heard")
+    });
 }
 
 #[test]

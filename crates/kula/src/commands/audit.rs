@@ -62,8 +62,10 @@ pub fn run(audit: &Audit, global: &Global) -> Result<Verdict, Failure> {
     for (name, why) in &lacking {
         errln!("WARNING: the audit lacks lines of {name}: {why}");
     }
-    if is_empty && lacking.is_empty() && global.output == Output::Human {
-        errln!("no node has such a line in its audit files");
+    if is_empty && lacking.is_empty() {
+        errln!(
+            "no node has such a line in its audit files; check that the table or role has that exact name, and is audited"
+        );
     }
     Ok(if lacking.is_empty() { Verdict::Ok } else { Verdict::Degraded })
 }

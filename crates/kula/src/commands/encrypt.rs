@@ -72,7 +72,7 @@ fn report(outcome: &Outcome, old: &Path, to: Option<&Path>, global: &Global) {
                 Outcome::New => format!("no node has run in {old}, so there is nothing to encrypt"),
                 Outcome::Unchanged { master } => {
                     format!(
-                        "{data} is encrypted with master key {master} already; --new-key gives it a new directory key"
+                        "{data} is encrypted with master key {master} already, so nothing was copied; --new-key gives it a new directory key"
                     )
                 }
                 Outcome::Encrypted { master, .. } => {
@@ -86,7 +86,8 @@ fn report(outcome: &Outcome, old: &Path, to: Option<&Path>, global: &Global) {
     if !left.is_empty() {
         errln!("note: not the node's data, and left as it is in {old}: {}", left.join(", "));
     }
-    if matches!(outcome, Outcome::Encrypted { .. }) {
+    // An earlier run may have been killed just before this note.
+    if *outcome != Outcome::New {
         errln!("note: {FREED_BLOCKS}");
     }
 }

@@ -96,6 +96,9 @@ impl<'a> KeySource<'a> {
 impl std::fmt::Display for KeySource<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
+            KeySource::File(text) | KeySource::Command(text) if resembles_key(text) => {
+                write!(f, "a setting with a key in place of a path")
+            }
             KeySource::File(path) => write!(f, "file:{path}"),
             KeySource::Command(line) => match line.split_once(|letter: char| letter.is_whitespace() || letter == '=') {
                 Some((program, _)) => write!(f, "command:{program} …"),
@@ -160,6 +163,12 @@ fn decode(bytes: &[u8]) -> Option<[u8; 32]> {
     Vec::from_iter(digits.chunks_exact(2).map(|pair| pair[0] << 4 | pair[1])).try_into().ok()
 }
 
+/// Whether a path or a program may be the key itself, also with a digit too few or too many.
+fn resembles_key(text: &str) -> bool {
+    let word = text.split_whitespace().next().unwrap_or_default();
+    decode(word.as_bytes()).is_some() || (word.len() >= 32 && word.bytes().all(|it| it.is_ascii_hexdigit()))
+}
+
 fn not_a_key(bytes: &[u8]) -> String {
     format!(
         "its {} bytes are no key: that is 64 hexadecimal digits, 44 of base64 or 32 random bytes, and no passphrase",
@@ -216,6 +225,12 @@ mod tests {
         ] {
             let error = load(setting).unwrap_err();
             assert!(error.contains(words) && !error.contains("secret"), "{error}");
+        }
+        for key in ["ab".repeat(32), "ab".repeat(31), STANDARD.encode([0xfb; 32])] {
+            for setting in [format!("file:{key}"), format!("command:{key}"), format!("command: {key} more")] {
+                let error = load(&setting).unwrap_err();
+                assert!(error.contains("in place of a path") && !error.contains(&key[..8]), "{error}");
+            }
         }
         assert!(matches!(run("sleep 600", Duration::ZERO), Err(Failure::MayPass(why)) if why.contains("did not end")));
         assert_eq!(["/etc/key", "file:", "command: ", ""].map(KeySource::parse), [None; 4]);

@@ -48,7 +48,9 @@ impl CqlFailure {
                 let whole = error.to_string();
                 let (text, code) = without_code(&whole);
                 let next = match code.map(|code| code.code) {
-                    Some("K1012") => "the same command with an --at that begins with http://, and without --certs",
+                    Some("K1012") => {
+                        "without --certs: an --at that begins with http://, or with cql.tls=off the CQL address, as in kula cql db1:9042"
+                    }
                     Some("K0621") => "name the node by a host that stands in its certificate",
                     _ => "check that --certs names the present files of this cluster",
                 };

@@ -62,9 +62,9 @@ pub enum ConvertError {
 impl ConvertError {
     pub(super) fn page(&self) -> Code {
         match self {
-            ConvertError::NoRoom { .. } => codes::DISK_FULL,
             ConvertError::NoKey => codes::MASTER_KEY_UNREADABLE,
             ConvertError::NoNode
+            | ConvertError::NoRoom { .. }
             | ConvertError::TargetInUse { .. }
             | ConvertError::Nested
             | ConvertError::Elsewhere { .. }
