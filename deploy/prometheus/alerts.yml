@@ -135,7 +135,7 @@ groups:
           summary: "{{ $labels.instance }} has logged {{ $labels.event }}"
           runbook: docs/reference/events.md#events-worth-an-alert
       - alert: KulaWarningEvent
-        expr: kula:log_events:recent{event=~"peer_down|peer_refused|accept_failed|not_encrypted|backup_failed|change_log_broken|change_log_unread|connections_full|mailbox|actor_failed|state_mended|damaged|scrubbed|incomplete|filters_full|many_sstables|index_unusable|late_write|votes_lost|votes_wait|anti_entropy_unfinished|table_mended|table_left_alone|certificates_refused|certificate_expires"}
+        expr: kula:log_events:recent{event=~"peer_down|peer_refused|accept_failed|not_encrypted|audit_stdout_lost|backup_failed|change_log_broken|change_log_unread|connections_full|mailbox|actor_failed|state_mended|damaged|scrubbed|incomplete|filters_full|many_sstables|index_unusable|late_write|votes_lost|votes_wait|anti_entropy_unfinished|table_mended|table_left_alone|certificates_refused|certificate_expires"}
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has logged {{ $labels.event }}"

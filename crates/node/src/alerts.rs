@@ -11,13 +11,14 @@ use std::{
 };
 
 /// `deploy/prometheus/alerts.yml` has a rule for each.
-const EVENTS: [&str; 42] = [
+const EVENTS: [&str; 43] = [
     "accept_failed",
     "actor_failed",
     "anti_entropy_repaired",
     "anti_entropy_unfinished",
     "audit_failed",
     "audit_file_deleted",
+    "audit_stdout_lost",
     "backup_failed",
     "certificate_expires",
     "certificates_refused",

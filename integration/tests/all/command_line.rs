@@ -329,6 +329,8 @@ fn every_command_ends_quietly_when_its_reader_has_enough() {
         &["health", "--config", "nothing-here"],
         &["manual", "nothing-here"],
         &["queries"],
+        &["audit"],
+        &["encrypt", "--data", "nothing-here"],
         &["config", "show", "--running"],
         &["top", "--watch"],
         &["doctor", "--watch", "--set", "node.nmae=n1"],

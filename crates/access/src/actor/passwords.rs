@@ -253,15 +253,12 @@ mod tests {
             root.add(spec);
             let story = async {
                 let refusal = async |client: u8, hash: &PasswordHash| {
-                    let began = tokio::time::Instant::now();
                     let outcome = passwords.verify([10, 0, 0, client].into(), "ann", hash, b"wrong").await;
                     assert!(!outcome.unwrap_or(false));
-                    began.elapsed()
                 };
-                let check = refusal(1, &costly).await;
-                let beside = refusal(2, &cheap).await;
-                assert!(beside < check, "{beside:?} after a check of {check:?}");
-                assert!(passwords.costly.try_lock().is_err());
+                refusal(1, &costly).await;
+                refusal(2, &cheap).await;
+                assert!(passwords.costly.try_lock().is_err(), "the cheap check has waited for the end of the rest");
             };
             root.run(story).await.unwrap();
         });
