@@ -217,8 +217,11 @@ impl Consumer {
         let options = Options { form: self.mirror.form, is_once, ..Options::default() };
         let began = now();
         let stream = Stream::open(&node.url(), &self.name, self.cursor.as_deref(), options);
-        let answer = if stream.is_accepted { Answer::Done } else { Answer::Missing };
-        node.requests().note(&format!("GET /changes/{KEYSPACE}/{}", self.name), began, answer);
+        // A dropped table has no audit, and its feed only reports the drop.
+        if drill.table(&self.name).is_some() {
+            let answer = if stream.is_accepted { Answer::Done } else { Answer::Missing };
+            node.requests().note(&format!("GET /changes/{KEYSPACE}/{}", self.name), began, answer);
+        }
         let is_elsewhere = std::mem::replace(&mut self.node, node.name.clone()) != node.name;
         let verb = if self.cursor.is_some() { "resumes" } else { "begins with a snapshot" };
         self.tell(drill, &format!("{verb} at {}{}", self.node, if is_once { ", to catch up" } else { "" }));
