@@ -530,6 +530,18 @@ pub fn mark_incomplete(node: &Node, table: TableId) {
     }
 }
 
+/// Sets the tokens whole that a transfer will bring, unless their fetch may have begun under the `earlier` ring. A fetch copies
+/// a whole owner, which then gives its replica up. If these tokens stayed incomplete, the range would lose a whole owner.
+pub fn leave_to_transfer(node: &Node, earlier: &Ring) {
+    let (ring, schema, incomplete) = (node.ring(), node.schema(), node.incomplete());
+    let (Some(_), Incomplete::Tables(tables)) = (&ring.transfer, &*incomplete) else { return };
+    let mut by_keyspace = BTreeMap::new();
+    for table in tables.keys().filter_map(|id| schema.table(*id)) {
+        let unfetched = || owners::arriving(&ring, table, node.me).without(&owners::owned(earlier, table, node.me));
+        set_whole(node, table.id, by_keyspace.entry(&table.keyspace).or_insert_with(unfetched), false);
+    }
+}
+
 /// The write of the file is not awaited: if it is not stored, the next process only compares the ranges again.
 pub fn publish(node: &Node, incomplete: Incomplete) {
     let incomplete = Arc::new(incomplete);

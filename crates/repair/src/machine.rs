@@ -154,6 +154,8 @@ pub struct Machine {
     /// Beginning of the last comparison with all peers that left nothing out.
     caught_up_since: Option<Mono>,
     missed: BTreeMap<NodeId, Missed>,
+    /// The ring of the last `heal::leave_to_transfer`; None if a table has been marked as incomplete since.
+    examined_ring: Option<Arc<Ring>>,
     /// Set while this node has accepted a loss as a sole member, and still takes itself for one.
     accepts_alone: bool,
     /// The operator's last word on the running task.
@@ -211,6 +213,7 @@ impl Machine {
             pruned_under: Weak::new(),
             caught_up_since: None,
             missed: BTreeMap::new(),
+            examined_ring: None,
             accepts_alone: init.accepts_alone && init.ring.nodes.len() == 1,
             steer: Rc::new(Cell::new(Steer::Resume)),
             agreed_seals: Arc::default(),
@@ -234,6 +237,7 @@ impl Machine {
     /// Carries out a `MarkIncomplete`. The next step returns its effects.
     pub fn mark_incomplete(&mut self, table: TableId) {
         self.node.flushed_under.take();
+        self.examined_ring = None;
         heal::mark_incomplete(&self.node, table);
     }
 
@@ -327,6 +331,10 @@ impl Machine {
         self.node.wall.set(view.wall);
         self.node.ring.replace(view.ring.clone());
         self.node.schema.replace(view.schema.clone());
+        if self.examined_ring.as_ref().is_none_or(|ring| ring.version != view.ring.version) {
+            let earlier = self.examined_ring.replace(view.ring.clone());
+            heal::leave_to_transfer(&self.node, earlier.as_ref().unwrap_or(view.ring));
+        }
         // A copy from before the cluster grew learns of a ring that others have decided.
         if view.ring.nodes.len() > 1 && std::mem::take(&mut self.accepts_alone) && view.ring.voters() != [self.node.me]
         {

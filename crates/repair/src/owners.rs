@@ -1,6 +1,6 @@
 //! Finds the tokens of a table that this node shares with each other owner. Pure.
 
-use kula_placement::Ring;
+use kula_placement::{Phase, Ring};
 use kula_schema::Table;
 use kula_storage::engine::{TokenSet, sstable::TokenSpan};
 use kula_types::{Name, NodeId, Token};
@@ -15,8 +15,7 @@ use std::{
 pub fn by_owners(ring: &Ring, table: &Table, me: NodeId) -> BTreeMap<Vec<NodeId>, TokenSet> {
     let Some(settings) = ring.settings(&table.keyspace) else { return BTreeMap::new() };
     let mut spans: BTreeMap<Vec<NodeId>, Vec<TokenSpan>> = BTreeMap::new();
-    for segment in (0..ring.partitions).flat_map(|partition| ring.segments(partition)) {
-        let tokens = TokenSpan { first: Token(segment.after.0.wrapping_add(1)), last: segment.through };
+    for tokens in segments(ring) {
         let list = ring.owners(settings, tokens.last);
         if list.owners.contains(&me) {
             let mut owners = list.sets.map_or(list.owners, |sets| sets.before);
@@ -25,6 +24,21 @@ pub fn by_owners(ring: &Ring, table: &Table, me: NodeId) -> BTreeMap<Vec<NodeId>
         }
     }
     spans.into_iter().map(|(owners, spans)| (owners, spans.into_iter().collect())).collect()
+}
+
+fn segments(ring: &Ring) -> impl Iterator<Item = TokenSpan> {
+    let segments = (0..ring.partitions).flat_map(|partition| ring.segments(partition));
+    segments.map(|segment| TokenSpan { first: Token(segment.after.0.wrapping_add(1)), last: segment.through })
+}
+
+/// The tokens of a table that the ring's transfer brings to this node, and that have yet to move.
+pub fn arriving(ring: &Ring, table: &Table, me: NodeId) -> TokenSet {
+    let Some(settings) = ring.settings(&table.keyspace) else { return TokenSet::default() };
+    let arrives = |tokens: &TokenSpan| {
+        let sets = ring.owner_sets(settings, tokens.last);
+        ring.phase(tokens.last) != Phase::New && sets.after.contains(&me) && !sets.before.contains(&me)
+    };
+    segments(ring).filter(arrives).collect()
 }
 
 /// Remembers the tokens that one node shares with each other owner, because finding them walks the whole ring.

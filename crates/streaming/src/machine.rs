@@ -494,7 +494,9 @@ impl Machine {
         let kept = view.hints.targets.iter().filter(|hints| hints.count > 0).map(|to| (to.target, to.count));
         let ring = self.intake.ring();
         // No partition moves to a member that reports a ring from before the transfer.
-        let unready_for = ring.transfer.as_ref().filter(|_| !self.leftovers.are_gone());
+        // The mark of a missed restore must precede the fetches, or it would cover the ranges that they bring whole.
+        let awaits_mark = || view.schema.tables().any(|table| table.has_restore_missed_by(self.me));
+        let unready_for = ring.transfer.as_ref().filter(|_| !self.leftovers.are_gone() || awaits_mark());
         // A partition leaves `Both` only once its owners report that ring, so the reported version waits for the sweep
         // of Paxos state.
         let moved = ring.transfer.as_ref().map_or(u64::MAX, |transfer| transfer.begun.max(self.votes_moved_through));
@@ -641,6 +643,12 @@ mod tests {
         kula_lattice::Join::join(&mut schema, finished);
         machine.step(View { schema: &schema, ..view }, asked(), &mut Vec::new());
         assert_eq!(answers.lock().unwrap().last(), Some(&Ok(Fetched::Damaged)));
+
+        // Its partitions wait until it has marked the table.
+        let begun = ring.transfer.as_ref().unwrap().begun;
+        assert!(machine.progress(View { schema: &schema, ..view }).ring_version < begun);
+        schema.join(schema.inform_of_restores(table, machine.me));
+        assert!(machine.progress(View { schema: &schema, ..view }).ring_version >= begun);
     }
 
     #[test]

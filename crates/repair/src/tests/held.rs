@@ -194,6 +194,44 @@ fn a_transfer_holds_the_ranges_that_have_yet_to_move() {
     assert!(sealed_in(&mut cluster, 3).is_all());
 }
 
+#[test]
+fn a_missed_restore_leaves_incomplete_only_what_no_later_fetch_brings() {
+    let enter_both = |cluster: &mut Cluster| {
+        let steps =
+            (0..cluster.ring.partitions).map(|partition| PhaseStep { partition, from: Phase::Old, is_back: false });
+        let phases = cluster.ring.transfer.clone().unwrap().phases;
+        let steps = Vec::from_iter(steps.filter(|step| phases[step.partition as usize] == Phase::Old));
+        change_ring(cluster, |ring| ring.with_steps(&steps).unwrap().unwrap());
+    };
+    // The mark comes before the transfer, before the fetches, or while they may have begun.
+    for moment in 0..3 {
+        let mut cluster = cluster(4, 3, Mode::Strict);
+        let before = owned(&cluster, 0);
+        // Nobody answers, so the member heals nothing.
+        (1..4).for_each(|member| cluster.members[member].is_up = false);
+        cluster.crash(0);
+        for step in 0..3 {
+            match step {
+                1 => begin_transfer(&mut cluster, StagedChange::Leave { node: id(3) }),
+                2 => enter_both(&mut cluster),
+                _ => {}
+            }
+            if step == moment {
+                cluster.members[0].machine.mark_incomplete(cluster.table);
+            }
+            cluster.run_for(crate::limits::TICK);
+        }
+        let (gained, incomplete) =
+            (owned(&cluster, 0).without(&before), cluster.members[0].machine.incomplete_tokens(cluster.table));
+        assert!(!gained.is_empty() && before.without(&incomplete).is_empty());
+        assert_eq!(
+            gained.intersection(&incomplete),
+            if moment == 2 { gained } else { TokenSet::default() },
+            "{moment}"
+        );
+    }
+}
+
 /// Whether a round that has compared everything must do so again after the event. Its horizon is sealed either way.
 fn is_set_back(event: impl FnOnce(&mut Cluster)) -> bool {
     let (is_set_back, is_fenced_anew) = course_after(event);
