@@ -384,7 +384,9 @@ def listed_view_columns(statement, kula, cassandra):
 def commented_compact_table(statement, kula, cassandra):
     if statement.text.startswith("DESCRIBE TABLE") and len(kula.rows) == len(cassandra.rows) == 1:
         if b") WITH COMPACT STORAGE" in kula.rows[0][3] and cassandra.rows[0][3].startswith(b"/*\nWarning: Table"):
-            kula = replace(kula, rows=[[*kula.rows[0][:3], cassandra.rows[0][3]]])
+            text = cassandra.rows[0][3]
+            within = text[text.index(b"CREATE TABLE") : text.rindex(b"*/")].rstrip()
+            cassandra = replace(cassandra, rows=[[*cassandra.rows[0][:3], within]])
     return kula, cassandra
 
 
