@@ -644,7 +644,7 @@ mod tests {
         machine.step(View { schema: &schema, ..view }, asked(), &mut Vec::new());
         assert_eq!(answers.lock().unwrap().last(), Some(&Ok(Fetched::Damaged)));
 
-        // Its partitions wait until it has marked the table.
+        // The node's partitions wait until the table is marked as incomplete.
         let begun = ring.transfer.as_ref().unwrap().begun;
         assert!(machine.progress(View { schema: &schema, ..view }).ring_version < begun);
         schema.join(schema.inform_of_restores(table, machine.me));

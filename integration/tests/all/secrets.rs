@@ -127,7 +127,7 @@ fn a_refused_body_header_or_query_of_any_route_leaves_no_secret() {
     assert_no_mark(&sandbox.directory);
 }
 
-/// What a node prints before it has a log is its log all the same, under a service manager or in a container.
+/// A service manager or a container keeps a node's standard error, so a refusal at start ends up in a log.
 #[test]
 fn a_refused_start_repeats_no_secret_of_a_file_a_flag_or_a_variable() {
     let sandbox = Sandbox::new("secrets_start");

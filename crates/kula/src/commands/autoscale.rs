@@ -59,11 +59,7 @@ fn simulated(
     set: &[String],
     global: &Global,
 ) -> Result<Verdict, Failure> {
-    let pair = |pair: &String| {
-        let (key, value) = pair.split_once('=').ok_or_else(|| node::not_a_pair(pair))?;
-        Ok((key.trim().to_owned(), value.trim().to_owned()))
-    };
-    let flags = set.iter().map(pair).collect::<Result<Vec<_>, Failure>>()?;
+    let flags = set.iter().map(|text| node::key_and_value(text)).collect::<Result<Vec<_>, Failure>>()?;
     let loaded = match node::layers(config, flags).and_then(|layers| Ok(load(&layers)?)) {
         Ok(loaded) => loaded,
         Err(error) => return Ok(node::refused(&error)),

@@ -88,14 +88,15 @@ pub fn flags(node: &cli::Node, global: &Global) -> Result<Vec<(String, String)>,
     let mut flags: Vec<_> =
         named.into_iter().filter_map(|(key, value)| Some((key.to_string(), value.clone()?))).collect();
     for pair in &node.set {
-        let split = pair.split_once('=').map(|(key, value)| (key.trim().to_string(), value.trim().to_string()));
-        flags.push(split.ok_or_else(|| not_a_pair(pair))?);
+        flags.push(key_and_value(pair)?);
     }
     Ok(flags)
 }
 
-pub fn not_a_pair(text: &str) -> Failure {
-    Failure::Usage(format!("--set takes SECTION.KEY=VALUE, not {:?}", quoting::name(text)))
+/// The two parts of an argument of `--set`.
+pub fn key_and_value(text: &str) -> Result<(String, String), Failure> {
+    let split = text.split_once('=').map(|(key, value)| (key.trim().to_string(), value.trim().to_string()));
+    split.ok_or_else(|| Failure::Usage(format!("--set takes SECTION.KEY=VALUE, not {:?}", quoting::name(text))))
 }
 
 /// A path as the value of a key. A path that is no UTF-8 cannot be written in the configuration without a change.

@@ -1,13 +1,11 @@
-//! What each role of a cluster may do, with the roles that are granted to it. Pure.
+//! The rights of each role of a cluster, including those that the role has by membership. Pure.
 
 use super::{text, texts};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
-#[derive(Default)]
 pub(super) struct Rights<'a>(BTreeMap<&'a str, Role<'a>>);
 
-#[derive(Default)]
 struct Role<'a> {
     is_superuser: bool,
     member_of: Vec<&'a str>,

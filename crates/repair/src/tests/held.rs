@@ -173,12 +173,15 @@ fn begin_transfer(cluster: &mut Cluster, change: StagedChange) {
     change_ring(cluster, |ring| ring.with_staged(change).unwrap().begin_transfer(false).unwrap());
 }
 
+/// Takes each partition that has yet to move into its next phase.
+fn advance_phases(cluster: &mut Cluster) {
+    let phases = (0..).zip(cluster.ring.transfer.clone().unwrap().phases).filter(|(_, phase)| *phase != Phase::New);
+    let steps = Vec::from_iter(phases.map(|(partition, from)| PhaseStep { partition, from, is_back: false }));
+    change_ring(cluster, |ring| ring.with_steps(&steps).unwrap().unwrap());
+}
+
 fn move_all_partitions(cluster: &mut Cluster) {
-    for _ in 0..2 {
-        let phases = (0..).zip(cluster.ring.transfer.clone().unwrap().phases).filter(|(_, phase)| *phase != Phase::New);
-        let steps = Vec::from_iter(phases.map(|(partition, from)| PhaseStep { partition, from, is_back: false }));
-        change_ring(cluster, |ring| ring.with_steps(&steps).unwrap().unwrap());
-    }
+    (0..2).for_each(|_| advance_phases(cluster));
 }
 
 #[test]
@@ -196,13 +199,6 @@ fn a_transfer_holds_the_ranges_that_have_yet_to_move() {
 
 #[test]
 fn a_missed_restore_leaves_incomplete_only_what_no_later_fetch_brings() {
-    let enter_both = |cluster: &mut Cluster| {
-        let steps =
-            (0..cluster.ring.partitions).map(|partition| PhaseStep { partition, from: Phase::Old, is_back: false });
-        let phases = cluster.ring.transfer.clone().unwrap().phases;
-        let steps = Vec::from_iter(steps.filter(|step| phases[step.partition as usize] == Phase::Old));
-        change_ring(cluster, |ring| ring.with_steps(&steps).unwrap().unwrap());
-    };
     // The mark comes before the transfer, before the fetches, or while they may have begun.
     for moment in 0..3 {
         let mut cluster = cluster(4, 3, Mode::Strict);
@@ -213,7 +209,7 @@ fn a_missed_restore_leaves_incomplete_only_what_no_later_fetch_brings() {
         for step in 0..3 {
             match step {
                 1 => begin_transfer(&mut cluster, StagedChange::Leave { node: id(3) }),
-                2 => enter_both(&mut cluster),
+                2 => advance_phases(&mut cluster),
                 _ => {}
             }
             if step == moment {

@@ -17,13 +17,13 @@ const GONE: [&str; 2] = ["there is no table", "(K0402)"];
 struct Expected<'a> {
     request: &'a Request,
     access: &'static str,
-    /// The tables that it names; None if it names a view, which counts as its table.
+    /// The tables that the request names; None for a view, which counts as its table.
     tables: Option<BTreeSet<String>>,
-    /// Whether a kill may have taken its lines.
+    /// Whether a kill may have taken the request's lines.
     may_be_lost: bool,
 }
 
-/// Returns what to count, or the first difference.
+/// Returns a label for the tally of each request, or the first difference.
 pub fn judge(requests: &[Request], entries: &[Entry]) -> Result<Vec<&'static str>, String> {
     if let Some(entry) = entries.iter().find(|entry| entry.statement.replace("audit = 'all'", "").contains('\'')) {
         return Err(format!("a value stands in {entry:?}"));
@@ -89,7 +89,7 @@ impl<'a> Expected<'a> {
         (!tables.is_empty()).then(|| Expected { request, access, tables: (!has_view).then_some(tables), may_be_lost })
     }
 
-    /// The reason why it may have no line.
+    /// The reason why the request may have no line.
     fn excuse(&self) -> Option<&'static str> {
         match &self.request.answer {
             _ if self.may_be_lost => Some("audit: lines that a kill took"),

@@ -14,7 +14,6 @@ use std::{
 
 pub const FILE: &str = "requests.jsonl";
 
-#[derive(Clone)]
 pub struct Requests(PathBuf);
 
 #[derive(Debug)]
@@ -28,7 +27,7 @@ pub struct Request {
     pub killed: Option<Micros>,
 }
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub enum Answer {
     Done,
     /// The node's error.
@@ -36,7 +35,7 @@ pub enum Answer {
         text: String,
         may_be_applied: bool,
     },
-    /// The client cannot know whether the node got the request.
+    /// The client cannot know whether the node got the request. A refused feed counts here too.
     Missing,
 }
 

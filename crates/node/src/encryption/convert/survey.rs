@@ -90,8 +90,8 @@ impl Survey {
     }
 }
 
-/// Whether this is a folder of the root, or a name among the snapshots, that no node is known to make. It is refused and
-/// not left out, because a node's folder that `FOLDERS` lacks would otherwise be lost.
+/// Whether this is a folder of the root, or a name among the snapshots, that no node is known to make. Such a name is
+/// refused and not left out, because a node's folder that `FOLDERS` lacks would otherwise be lost.
 fn is_unknown(folder: &str, part: &str, kind: Kind) -> bool {
     match folder {
         "" => {
