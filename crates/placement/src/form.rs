@@ -15,8 +15,8 @@ use std::collections::BTreeMap;
 
 /// The newest cluster format that this release knows (`docs/mechanism/upgrade.md`). Format 2 added `staged` and `transfer` to the
 /// ring, format 3 the field `format` itself, format 4 what `Ring::has_epochs` names, format 5 what `Ring::records_restores` does,
-/// format 6 what `Ring::forgets_history` does, and format 7 what `Ring::moves_sstables` does.
-pub const FORMAT_NEWEST: u8 = 7;
+/// format 6 what `Ring::forgets_history` does, format 7 what `Ring::moves_sstables` does, and format 8 what `next.rs` lists.
+pub const FORMAT_NEWEST: u8 = 8;
 /// The format of a ring that names none.
 pub const FORMAT_IMPLIED: u8 = 2;
 

@@ -12,6 +12,7 @@ mod former;
 mod history;
 pub mod limits;
 mod lost;
+mod next;
 mod md5;
 mod murmur3;
 mod partitioner;
