@@ -260,6 +260,7 @@ impl Process {
         let appends = self.ring.forgets_history();
         self.shard(shard, step, |machine, lowest, effects| {
             if appends {
+                machine.use_newest_format();
                 machine.append_to_manifest();
             }
             machine.set_dropped(commands.dropped);
