@@ -1,10 +1,36 @@
-"""The joining of two processors' releases, on small folders."""
+"""The check of advisories before a release, and the joining of two processors' releases, on small folders."""
 
+import os
 import pathlib
+import shutil
 import tempfile
 import unittest
 
 from rendering import DEPLOY, Refused, run
+
+
+class Advisories(unittest.TestCase):
+    def refusal(self, cargo, *words):
+        """The output of the script in an empty checkout, in which it cannot get far. `cargo` is a line of shell."""
+        with tempfile.TemporaryDirectory() as directory:
+            home = pathlib.Path(directory)
+            (home / "deploy").mkdir()
+            shutil.copy(DEPLOY / "release", home / "deploy")
+            for name, line in {"git": "true", "cargo": cargo}.items():
+                (home / name).write_text(f"#!/bin/sh\n{line}\n")
+                (home / name).chmod(0o755)
+            with self.assertRaises(Refused) as refused:
+                run(home / "deploy/release", *words, env={**os.environ, "PATH": f"{home}:{os.environ['PATH']}"})
+            return str(refused.exception)
+
+    def test_advisories_that_cannot_be_read_stop_a_release_unless_it_is_unchecked(self):
+        unreadable = 'test "$*" = "xtask advisories --if-readable"'
+        self.assertIn("nothing was built", self.refusal(unreadable))
+        self.assertNotIn("nothing was built", self.refusal(unreadable, "--unchecked"))
+        self.assertNotIn("nothing was built", self.refusal("true"))
+
+    def test_a_known_advisory_stops_even_an_unchecked_release(self):
+        self.assertIn("nothing was built", self.refusal("false", "--unchecked"))
 
 
 class Joining(unittest.TestCase):

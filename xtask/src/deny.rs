@@ -40,12 +40,19 @@ pub fn dependencies(root: &Path) -> anyhow::Result<()> {
 }
 
 /// Known holes in the versions of `Cargo.lock`, from a database that is fetched first.
-pub fn advisories(root: &Path) -> anyhow::Result<()> {
-    let program = installed(root)?.ok_or(DenyError::NotInstalled)?;
-    if !succeeds(Command::new(&program).current_dir(root).args(["fetch", "db"]))? {
-        return Err(DenyError::NoDatabase.into());
+pub fn advisories(root: &Path, may_skip: bool) -> anyhow::Result<()> {
+    let unread = match installed(root)? {
+        Some(program) if succeeds(Command::new(&program).current_dir(root).args(["fetch", "db"]))? => {
+            return check(&program, root, &["advisories"]);
+        }
+        Some(_) => DenyError::NoDatabase,
+        None => DenyError::NotInstalled,
+    };
+    if !may_skip {
+        return Err(unread.into());
     }
-    check(&program, root, &["advisories"])
+    println!("advisories: SKIPPED. {unread}");
+    Ok(())
 }
 
 fn check(program: &Path, root: &Path, checks: &[&str]) -> anyhow::Result<()> {

@@ -43,7 +43,11 @@ enum Chore {
     /// Check licences, bans and sources of all dependencies, by deny.toml
     Dependencies,
     /// Look for known holes in all dependencies; fetches the advisory database
-    Advisories,
+    Advisories {
+        /// Only warn if the advisories cannot be read. One that is read and has neither a fix nor a reason still fails
+        #[arg(long)]
+        if_readable: bool,
+    },
     /// Make a crate with an actor and add it to every node
     NewActor(actors::NewActor),
     /// Delete the crate of an added actor and the lines that connect it
@@ -155,7 +159,7 @@ fn run() -> anyhow::Result<()> {
         Chore::NewActor(new) => actors::add(&root, &new),
         Chore::RemoveActor { name } => actors::remove(&root, &name),
         Chore::Dependencies => deny::dependencies(&root),
-        Chore::Advisories => deny::advisories(&root),
+        Chore::Advisories { if_readable } => deny::advisories(&root, if_readable),
         Chore::Bless { package } => {
             let scope = match &package {
                 Some(package) => vec!["-p", package],

@@ -190,6 +190,52 @@ fn each_refusal_names_its_reason() {
     );
 }
 
+/// JSON in the text of this member was parsed with a fresh depth limit, until the stack overflowed (RUSTSEC-2026-0650).
+#[test]
+fn json_that_nests_through_raw_values_is_refused_and_the_node_lives() {
+    const LEVELS: usize = 100;
+    const DEPTH: usize = 120;
+    let nest = |inner: String, _| {
+        // Short escapes would double in length at each level.
+        let text = inner.replace('\\', "\\u005c").replace('"', "\\u0022");
+        format!(r#"{}{{"$serde_json::private::RawValue":"{text}"}}{}"#, "[".repeat(DEPTH), "]".repeat(DEPTH))
+    };
+    let nested = (0..LEVELS).fold("1".to_owned(), nest);
+    let sandbox = Sandbox::new("http_nested");
+    let node = Node::start(&sandbox, &[]);
+    node.make_table("r", "s", "set");
+    for (path, body) in [
+        ("/crdt/r/s/k", format!(r#"{{"add":{nested}}}"#)),
+        ("/v1/keyspaces", format!(r#"{{"name":"deep","rf":{nested}}}"#)),
+    ] {
+        let answer = node.ask("POST", path, &[("Content-Type", "application/json")], body.as_bytes());
+        assert_eq!(answer.status, 400, "{path}: {}", answer.text());
+    }
+    assert_eq!(node.put(&format!("{BUCKET}/after"), "v").status, 204);
+}
+
+/// A proxy would see other requests in these bytes than the node does.
+#[test]
+fn a_chunked_body_with_a_malformed_trailer_or_extension_is_not_stored() {
+    let sandbox = Sandbox::new("http_chunked");
+    let node = Node::start(&sandbox, &[]);
+    let next = format!("GET {BUCKET}/next HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
+    for (key, chunks, is_valid) in [
+        ("plain", "1\r\nv\r\n0\r\n\r\n", true),
+        ("trailer", "1\r\nv\r\n0\r\nX\n", false),
+        ("extension", "1;a=\"b\r\nv\r\n0\r\n\r\n", false),
+    ] {
+        let mut stream = TcpStream::connect((sandbox.address.as_str(), 7080)).unwrap();
+        stream.set_read_timeout(Some(HANG)).unwrap();
+        let head = format!("PUT {BUCKET}/{key} HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n");
+        stream.write_all(format!("{head}{chunks}{next}").as_bytes()).unwrap();
+        let mut status = [0; 12];
+        stream.read_exact(&mut status).unwrap();
+        assert_eq!(String::from_utf8_lossy(&status), if is_valid { "HTTP/1.1 204" } else { "HTTP/1.1 400" }, "{key}");
+        assert_eq!(node.get(&format!("{BUCKET}/{key}")).status, if is_valid { 200 } else { 404 }, "{key}");
+    }
+}
+
 // Promise: P19
 #[test]
 fn garbage_is_answered_or_hung_up_on_and_the_node_lives() {
