@@ -1,6 +1,8 @@
 //! One seed, one history: the cluster forms, clients work while the nemesis does, everything heals, and then the
 //! replicas must come to the same state within bounds. The oracle's findings are the verdict.
 
+#[cfg(test)]
+mod formats;
 mod outage;
 mod repair;
 mod rows;
