@@ -237,7 +237,7 @@ impl ControlParts {
     pub fn of_member(me: RingNode, ring: Ring, schema: Schema, hlc: Arc<Hlc>) -> ControlParts {
         ControlParts {
             me,
-            join: Join { seeds: Vec::new(), expect: 1, partitions: ring.partitions, is_bound: false },
+            join: Join { seeds: Vec::new(), expect: None, partitions: ring.partitions, is_bound: false },
             drawn: FoundingRandoms { cluster: ring.cluster, context_secret: ring.context_key().secret },
             ring,
             schema,

@@ -64,7 +64,7 @@ const BATCH: (i64, usize) = (20, 110);
 async fn a_request_allocates_a_bounded_number_of_times_whatever_its_columns_and_rows() {
     let mut config = Config::default();
     config.listen.address = Ipv4Addr::LOCALHOST.into();
-    (config.listen.peer, config.listen.cql, config.join.expect) = (0, 0, 1);
+    (config.listen.peer, config.listen.cql, config.join.expect) = (0, 0, Some(1));
     let world = World {
         disk: Arc::new(SimDisk::new(1)),
         net: Arc::new(OsNet),

@@ -50,7 +50,7 @@ async fn node(number: u8) -> Assembled {
     let mut config = Config::default();
     config.node.name = format!("n{number}");
     config.listen.address = Ipv4Addr::new(127, 88, 83, number).into();
-    (config.listen.peer, config.listen.cql, config.join.expect) = (17_083, 0, 3);
+    (config.listen.peer, config.listen.cql, config.join.expect) = (17_083, 0, Some(3));
     // The first node needs a seed too, or it would form a ring alone.
     config.join.seeds.push("127.88.83.1:17083".into());
     let world = World {

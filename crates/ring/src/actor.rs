@@ -83,7 +83,8 @@ pub fn draw(entropy: &dyn Entropy) -> Result<FoundingRandoms, RingError> {
 pub fn spawn(spawn: Spawn, registry: &Registry) -> (ActorRef<RingActor>, RingHandle, JoinHandle, ChildSpec) {
     let Spawn { disk, ring, me, join, drawn, gossip, peers, clock, roll, thread, log } = spawn;
     let handle = RingHandle::new(Arc::new(ring));
-    let view = JoinHandle::new(Arc::new(JoinView { expect: join.expect, visible: 1, ..JoinView::default() }));
+    let view =
+        JoinHandle::new(Arc::new(JoinView { expect: join.expect.unwrap_or(1), visible: 1, ..JoinView::default() }));
     let parts = Parts {
         disk,
         me,

@@ -4,24 +4,25 @@
 //! A cluster must not get two rings. So every node without a ring votes for one founder, and a node forms the ring only
 //! when all nodes that it sees have voted for it. A node has one vote, and changes it only if its candidate votes for
 //! another node or is down. So of two nodes that see each other, at most one forms a ring. A candidate must have asked
-//! all seeds whether there is a ring. Only a node that is itself the first seed of its list may ignore silent seeds. If
-//! `expect` does not give the number of nodes, the founder waits for nodes that start a little later, and a node does
-//! not vote while its first seed does not answer. Nodes that cannot reach each other at their first start would form
-//! two rings; `expect` above 1 makes them wait for each other.
+//! all seeds whether there is a ring. Without `expect` a node does not even vote while one of its seeds is silent,
+//! because an empty directory looks the same at a first start and after a lost volume. With `expect`, a node that is
+//! itself the first seed of its list may ignore silent seeds. If `expect` does not give the number of nodes, the founder
+//! waits for nodes that start a little later, and a node does not vote while its first seed does not answer.
 
 use crate::limits;
 use kula_placement::RingNode;
 use kula_transport::SeedState;
 use kula_types::NodeId;
-use std::time::Duration;
+use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
 /// The configuration of joining.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Join {
     /// Addresses, as `host:port`. This node's own may be among them.
     pub seeds: Vec<String>,
-    /// Nodes that must be visible, this one included, before the first ring is formed.
-    pub expect: u32,
+    /// Nodes that must be visible, this one included, before the first ring is formed. None if the operator has not
+    /// said it; then all seeds must answer.
+    pub expect: Option<u32>,
     /// The number of ring partitions, if this node forms the first ring.
     pub partitions: u32,
     /// The data directory belongs to a cluster already. If its ring was lost, this node gets the ring from the others
@@ -81,7 +82,7 @@ pub struct JoinView {
     /// Set once the members have removed this node from the ring.
     pub removed: Option<Removed>,
     /// The members that are known to count for no majority, because they may have lost votes.
-    pub after_loss: std::collections::BTreeSet<NodeId>,
+    pub after_loss: BTreeSet<NodeId>,
 }
 
 /// The end of this node's membership. The node must stop.
@@ -130,7 +131,11 @@ impl Founding<'_> {
             Some(candidate) if self.is_candidate(candidate.founder) => return candidate.founder,
             _ => {}
         }
-        if !self.is_counted() && !self.first_seed_answers() {
+        let may_vote = match self.join.expect {
+            None => self.silent().is_empty(),
+            Some(_) => self.is_counted() || self.first_seed_answers(),
+        };
+        if !may_vote {
             return None;
         }
         let others = self.visible().filter(|node_view| node_view.founder == Some(node_view.node.id));
@@ -156,7 +161,7 @@ impl Founding<'_> {
 
     /// Whether the configuration says how many nodes form the first ring.
     fn is_counted(&self) -> bool {
-        self.join.expect > 1
+        self.join.expect.is_some_and(|nodes| nodes > 1)
     }
 
     /// Whether the first seed has answered. If it has not, other nodes may be forming a ring with it.
@@ -181,9 +186,12 @@ impl Founding<'_> {
         })
     }
 
+    fn state_of(&self, seed: &str) -> Option<&SeedState> {
+        self.view.seeds.iter().find(|state| state.seed == seed)
+    }
+
     fn answers(&self, seed: &str) -> impl Iterator<Item = Option<NodeId>> {
-        let state = self.view.seeds.iter().find(|state| state.seed == seed);
-        state.into_iter().flat_map(|state| state.answers.values().copied())
+        self.state_of(seed).into_iter().flat_map(|state| state.answers.values().copied())
     }
 
     fn is_me(&self, seed: &str) -> bool {
@@ -198,10 +206,11 @@ impl Founding<'_> {
     /// Seeds that have not answered whether they have a ring.
     fn silent(&self) -> Vec<&str> {
         let was_asked = |seed: &str| {
-            let mut answers = self.answers(seed).peekable();
-            seed == self.me.address || (answers.peek().is_some() && answers.all(|answer| self.is_heard(answer)))
+            let has_answered = |state| has_answered(state, |answer| self.is_heard(answer));
+            seed == self.me.address || self.state_of(seed).is_some_and(has_answered)
         };
-        self.join.seeds.iter().map(String::as_str).filter(|seed| !was_asked(seed)).collect()
+        let seeds = BTreeSet::from_iter(self.join.seeds.iter().map(String::as_str));
+        seeds.into_iter().filter(|seed| !was_asked(seed)).collect()
     }
 
     /// This node's next step after it has voted.
@@ -217,7 +226,7 @@ impl Founding<'_> {
             return Decision::Wait("waiting for the ring of this node's cluster: nobody who is visible has it".into());
         }
         let visible: Vec<&NodeView> = self.visible().collect();
-        let (count, expect) = (visible.len() + 1, self.join.expect.max(1) as usize);
+        let (count, expect) = (visible.len() + 1, self.join.expect.unwrap_or(1) as usize);
         let condition = || {
             let names = names(visible.iter().map(|node_view| &node_view.node).chain([self.me]));
             match self.is_counted() {
@@ -230,6 +239,10 @@ impl Founding<'_> {
             let silent = shortened(silent);
             return Decision::Wait(match count < expect {
                 true => format!("waiting for a ring: it is formed {}; no answer from {silent}", condition()),
+                false if self.join.expect.is_none() && !silent.is_empty() => format!(
+                    "waiting for a ring: no answer yet from {silent}, where one may be; unless join.expect is set, a new \
+                     cluster needs all its seeds"
+                ),
                 false => format!("waiting for a ring: no answer yet from {silent}, where one may be"),
             });
         };
@@ -258,6 +271,19 @@ impl Founding<'_> {
     }
 }
 
+/// Whether all nodes behind a seed have answered. A name may stand for several nodes, so each of its addresses counts. But a node
+/// mostly listens on IPv4 or on IPv6 alone, so one family is enough. A machine's hosts file may also give the machine's name a
+/// loopback address beside the real one.
+fn has_answered(seed: &SeedState, is_heard: impl Fn(Option<NodeId>) -> bool) -> bool {
+    let is_loopback = |address: &str| address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback());
+    let has_only_loopback = seed.answers.keys().all(|address| is_loopback(address));
+    [false, true].into_iter().any(|is_ipv6| {
+        let family = seed.answers.iter().filter(|(address, _)| address.starts_with('[') == is_ipv6);
+        let mut counted = family.filter(|(address, _)| has_only_loopback || !is_loopback(address)).peekable();
+        counted.peek().is_some() && counted.all(|(_, answer)| is_heard(*answer))
+    })
+}
+
 fn names<'a>(nodes: impl Iterator<Item = &'a RingNode>) -> String {
     let mut names: Vec<&str> = nodes.map(|node| node.name.as_str()).collect();
     names.sort_unstable();
@@ -275,4 +301,62 @@ fn shortened(mut names: Vec<&str>) -> String {
 
 fn is_or_are(count: usize) -> &'static str {
     if count == 1 { "is" } else { "are" }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::scripts::node;
+
+    /// A seed, and the number of the node that answers at each of its addresses; 0 for silence.
+    type Seed<'a> = (&'a str, &'a [(&'a str, u128)]);
+
+    const ME: Seed = ("127.0.0.1:7000", &[("127.0.0.1:7000", 1)]);
+    const SILENT: Seed = ("db-3:7000", &[("10.0.0.3:7000", 0)]);
+
+    /// The vote of n1 after a minute, beside the candidate n2.
+    fn vote(expect: Option<u32>, seeds: &[Seed]) -> Option<NodeId> {
+        let state = |(seed, answers): &Seed| {
+            let answer =
+                |(address, number): &(&str, u128)| ((*address).into(), (*number > 0).then(|| node(*number).id));
+            SeedState { seed: (*seed).into(), answers: answers.iter().map(answer).collect() }
+        };
+        let other = NodeView { node: node(2), up: true, down: false, ring_version: 0, founder: Some(node(2).id) };
+        let view = ClusterView { nodes: vec![other], links: Vec::new(), seeds: seeds.iter().map(state).collect() };
+        let seeds = seeds.iter().map(|(seed, _)| (*seed).into()).collect();
+        let (join, waited) = (Join { seeds, expect, partitions: 256, is_bound: false }, Duration::from_secs(60));
+        let me = &node(1);
+        Founding { me, join: &join, view: &view, founder: None, waited, was_bound: false, since_newcomer: waited }
+            .choose()
+    }
+
+    #[test]
+    fn without_expect_a_node_neither_founds_nor_votes_while_a_seed_is_silent() {
+        for seeds in [
+            &[ME, SILENT][..],
+            &[ME, ME, SILENT],
+            &[ME, ("unresolved:7000", &[])],
+            &[("all:7000", &[("10.0.0.1:7000", 1), ("10.0.0.2:7000", 2), ("10.0.0.3:7000", 0)])],
+            &[("all:7000", &[("127.0.0.1:7000", 1), ("127.0.0.3:7000", 0)])],
+            &[("all:7000", &[("[::1]:7000", 1), ("10.0.0.3:7000", 0)])],
+            &[("db-1:7000", &[("10.0.0.1:7000", 1), ("[fd00::1]:7000", 1)]), SILENT],
+        ] {
+            assert_eq!(vote(None, seeds), None, "{seeds:?}");
+            assert_eq!([1, 2].map(|nodes| vote(Some(nodes), seeds)), [Some(node(1).id); 2], "{seeds:?}");
+        }
+    }
+
+    #[test]
+    fn a_seed_may_be_named_twice_and_have_addresses_at_which_its_node_does_not_listen() {
+        for seeds in [
+            &[ME][..],
+            &[ME, ME],
+            &[("localhost:7000", &[("127.0.0.1:7000", 1), ("[::1]:7000", 0)])],
+            &[("db-1:7000", &[("10.0.0.1:7000", 1), ("127.0.1.1:7000", 0)])],
+            &[ME, ("db-2:7000", &[("10.0.0.2:7000", 0), ("[fd00::2]:7000", 2)])],
+            &[("all:7000", &[("10.0.0.1:7000", 1), ("10.0.0.2:7000", 2)])],
+        ] {
+            assert_eq!(vote(None, seeds), Some(node(1).id), "{seeds:?}");
+        }
+    }
 }

@@ -59,9 +59,9 @@ impl World {
         let size = 2 + random.below(4);
         // At most as many seeds as nodes, and each node's list begins with another seed.
         let seeds = 1 + random.below(size);
-        let expect = if random.percent(50) { 1 } else { u32::try_from(size).unwrap() };
+        let expect = [None, Some(1), u32::try_from(size).ok()][random.below(3)];
         let start = |at: usize| {
-            let mut join = join(1, expect, seeds as u128);
+            let mut join = Join { expect, ..join(1, 1, seeds as u128) };
             join.seeds.rotate_left(at % seeds);
             machine(at, join)
         };
@@ -78,7 +78,9 @@ impl World {
         let size = 2 + random.below(4);
         let is_chain = random.percent(50);
         let seed_of = |at: usize| if is_chain { at.saturating_sub(1) } else { 0 };
-        let machines = (0..size).map(|at| machine(at, join(seed_of(at) as u128 + 1, 1, 1))).collect();
+        let expect = seed.is_multiple_of(2).then_some(1);
+        let machines =
+            (0..size).map(|at| machine(at, Join { expect, ..join(seed_of(at) as u128 + 1, 1, 1) })).collect();
         let latest = size as u64 * apart;
         let mut starts = vec![latest];
         for at in 1..size {

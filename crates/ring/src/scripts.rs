@@ -71,7 +71,7 @@ pub(crate) fn none() -> Ring {
 pub(crate) fn join(first: u128, expect: u32, seeds: u128) -> Join {
     Join {
         seeds: (first..first + seeds).map(|number| node(number).address).collect(),
-        expect,
+        expect: Some(expect),
         partitions: 256,
         is_bound: false,
     }

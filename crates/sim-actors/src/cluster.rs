@@ -544,7 +544,7 @@ fn config(plan: &Plan, index: usize, address: IpAddr, all: &[IpAddr]) -> Config 
     config.node.rack.clone_from(&host.rack);
     config.listen.address = address;
     config.listen.peer = PEER_PORT;
-    config.join.expect = host.expect;
+    config.join.expect = Some(host.expect);
     let seeds = all.iter().take(host.seeds.len());
     config.join.seeds = seeds.map(|address| format!("{address}:{PEER_PORT}")).collect();
     config.actors.coordinator.instances = Some(host.coordinators);

@@ -1,7 +1,7 @@
 //! Three nodes are one store: a ring, a schema, values, siblings, pages of keys, whichever node is asked.
 
 use crate::{
-    cluster::{Cluster, Sandboxes, arguments, states_of, wait_for},
+    cluster::{Cluster, Sandboxes, arguments, name, states_of, wait_for},
     harness::{Client, HANG, Node, Response, SMALL_STORE, Sandbox},
     level::sized,
 };
@@ -93,6 +93,37 @@ fn nodes_whose_seeds_each_begin_with_themselves_form_one_cluster() {
         assert!(rings.iter().all(|ring| ring["cluster_id"] == rings[0]["cluster_id"]), "{rings:#?}");
         assert!(nodes.iter().all(|node| node.get("/v1/status").json()["nodes"].as_array().unwrap().len() == 3));
     }
+}
+
+/// The node had become a cluster of its own, which answered 404 at `QUORUM`.
+#[test]
+fn a_first_seed_with_an_empty_directory_founds_no_cluster_while_another_seed_is_silent() {
+    let sandboxes = Sandboxes::new("cluster_empty_seed", 3);
+    let seed = |number: usize| format!("--seed={}:7000", sandboxes.home.address_of(number));
+    let mut cluster = Cluster::start_by(&sandboxes, |number| {
+        let mut command = sandboxes.of(number).command(SMALL_STORE);
+        command.args(["--name", &name(number)]).args([1, 2, 2, 3].map(seed));
+        command
+    });
+    let key = format!("{BUCKET}/k");
+    assert_eq!(put_at(cluster.node(1), &key, "all", "v").status, 204);
+    cluster.kill_all();
+    std::fs::remove_dir_all(sandboxes.of(1).data()).unwrap();
+    cluster.spawn(1);
+    let waits = |node: &Client| {
+        node.try_ask("GET", "/healthz/ready", &[], b"").is_ok_and(|answer| answer.text().contains("waiting for a ring"))
+    };
+    wait_for("n1 to wait", HANG, || waits(cluster.node(1)));
+
+    // This node starts later, and has the operator's word that it may ignore its silent seed.
+    let told = sandboxes.home.member("told", &sandboxes.home.address_of(4));
+    Node::start(&told, &["--expect=1", &seed(4), &seed(5)]).kill();
+    assert_eq!(cluster.node(1).get(&key).problem(), (503, "K0204".into()));
+    assert!(cluster.node(1).get("/healthz/ready").text().contains("unless join.expect is set"));
+
+    (2..=3).for_each(|number| cluster.spawn(number));
+    wait_for("the key", HANG, || cluster.node(2).try_ask("GET", &key, &[], b"").is_ok_and(|it| it.text() == "v"));
+    assert!(!cluster.node(1).is_ready());
 }
 
 /// Starts n3, n2 and n1 in this order, so long apart, each with one seed, and without telling them how many they are.

@@ -262,7 +262,7 @@ pub struct Node {
     /// node forms a cluster of its own
     #[arg(long = "seed", value_name = "HOST:PORT")]
     pub seeds: Vec<String>,
-    /// How many nodes must be visible before they form the first ring [default: 1]
+    /// How many nodes must be visible before they form the first ring [default: all seeds must answer]
     #[arg(long, value_name = "N")]
     pub expect: Option<u32>,
     /// Data centre [default: dc1]

@@ -136,7 +136,11 @@ pub const KEYS: &[Key] = &[
         "",
         "Peer addresses of the cluster's first nodes, host:port; the same ones at every node. Without any, a new node forms a ring alone.",
     ),
-    number("join.expect", "1", "How many nodes must be visible before they form the first ring: 1 to 256."),
+    number(
+        "join.expect",
+        "",
+        "How many nodes must be visible before they form the first ring: 1 to 256. Without it, all seeds must answer.",
+    ),
     number(
         "join.partitions",
         "",

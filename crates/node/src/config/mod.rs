@@ -153,7 +153,8 @@ impl TryFrom<String> for ServingLevel {
 #[serde(deny_unknown_fields, default)]
 pub struct JoinSection {
     pub seeds: Vec<String>,
-    pub expect: u32,
+    /// None unless the operator has set it; a first ring then needs an answer from every seed.
+    pub expect: Option<u32>,
     /// Whether this member takes new nodes into the ring by itself while the cluster holds no user data.
     pub auto_commit: bool,
     pub partitions: Option<u32>,
@@ -162,7 +163,7 @@ pub struct JoinSection {
 impl JoinSection {
     /// The number of ring partitions, if this node forms the first ring.
     pub(crate) fn first_partitions(&self) -> u32 {
-        self.partitions.unwrap_or_else(|| kula_placement::Partitions::for_nodes(self.expect).count())
+        self.partitions.unwrap_or_else(|| kula_placement::Partitions::for_nodes(self.expect.unwrap_or(1)).count())
     }
 }
 
@@ -345,7 +346,7 @@ impl TlsSection {
 
 impl Default for JoinSection {
     fn default() -> Self {
-        JoinSection { seeds: Vec::new(), expect: 1, auto_commit: true, partitions: None }
+        JoinSection { seeds: Vec::new(), expect: None, auto_commit: true, partitions: None }
     }
 }
 
@@ -438,11 +439,12 @@ impl Config {
         if !(1..=64).contains(&self.coordinators()) {
             return out("actors.coordinator.instances", &self.coordinators(), "1 to 64");
         }
-        if !(1..=kula_placement::limits::MEMBERS_MAX).contains(&(self.join.expect as usize)) {
-            return out("join.expect", &self.join.expect, "1 to 256");
+        let expect = self.join.expect.unwrap_or(1);
+        if !(1..=kula_placement::limits::MEMBERS_MAX).contains(&(expect as usize)) {
+            return out("join.expect", &expect, "1 to 256");
         }
         let partitions = self.join.first_partitions();
-        if partitions < self.join.expect || kula_placement::Partitions::new(partitions).is_err() {
+        if partitions < expect || kula_placement::Partitions::new(partitions).is_err() {
             return out("join.partitions", &partitions, "a power of two, from join.expect to 65536");
         }
         if let Some(seed) = self.join.seeds.iter().find(|seed| !is_seed(seed)) {

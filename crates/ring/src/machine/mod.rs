@@ -279,7 +279,7 @@ impl Machine {
             patches,
             first_format: kula_placement::form::FORMAT_NEWEST,
             lacking_keys: Vec::new(),
-            view: JoinView { expect: join.expect, ..JoinView::default() },
+            view: JoinView { expect: join.expect.unwrap_or(1), ..JoinView::default() },
             round_highest: acceptor.round(),
             me,
             join,

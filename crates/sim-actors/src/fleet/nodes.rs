@@ -126,7 +126,7 @@ impl Fleet {
         (config.node.threads, config.storage.shards, config.actors.coordinator.instances) = (1, Some(1), Some(1));
         config.listen.address = self.interface(machine).address;
         (config.listen.peer, config.listen.cql) = (PEER_PORT, CQL_PORT);
-        config.join.expect = u32::try_from(self.founders).unwrap_or(u32::MAX);
+        config.join.expect = u32::try_from(self.founders).ok();
         config.join.seeds = (0..RACKS).map(|seed| format!("{}:{PEER_PORT}", self.interface(seed).address)).collect();
         config.repair.seal_every = self.seal_every.or(config.repair.seal_every);
         config.auth.roles = true;

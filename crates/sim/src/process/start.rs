@@ -192,7 +192,7 @@ pub fn start(
                 me: me.clone(),
                 join: Join {
                     seeds: host.seeds.clone(),
-                    expect: host.expect,
+                    expect: Some(host.expect),
                     partitions: host.partitions,
                     is_bound: identity.cluster.is_some(),
                 },

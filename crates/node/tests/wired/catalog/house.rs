@@ -131,7 +131,7 @@ impl Node {
         };
         let ring = kula_ring::open(&disk, opening).unwrap();
         let schema = kula_catalog::open(&disk, None).unwrap();
-        let join = Join { seeds, expect: 3, partitions: 256, is_bound: false };
+        let join = Join { seeds, expect: Some(3), partitions: 256, is_bound: false };
         let hlc = Arc::new(Hlc::starting_above(None));
         hlc.extend(Timestamp::MAX);
         let parts = ControlParts { ring, schema, me, join, drawn, hlc };
