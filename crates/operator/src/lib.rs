@@ -30,6 +30,7 @@ mod newcomers;
 mod operator;
 pub mod overdue;
 pub mod plan;
+mod plan_losses;
 mod progress;
 pub mod queries;
 mod readiness;

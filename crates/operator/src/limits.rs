@@ -112,6 +112,11 @@ pub const PRESENCE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Wait of a plan until gossip knows whether its new nodes are encrypted. A refused successor connects again within 2 s.
 pub const KEYS_TIMEOUT: Duration = Duration::from_secs(4);
 pub const KEYS_PAUSE: Duration = Duration::from_millis(50);
+/// Wait of a commit for the ring that it names, which another member has shown. Gossip announces a ring within two intervals.
+pub const PLAN_RING_TIMEOUT: Duration = Duration::from_secs(4);
+pub const PLAN_RING_PAUSE: Duration = Duration::from_millis(50);
+/// Time for the members to say whether the keyspaces that a plan puts at risk have data. After it they count as having some.
+pub const HAS_DATA_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Time for which `/healthz/replica` repeats its answer. Anybody may probe, and an answer can cost a question to each member.
 pub const PROBE_KEPT: Duration = Duration::from_secs(1);

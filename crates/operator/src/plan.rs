@@ -56,7 +56,7 @@ pub enum PlanChange {
 pub struct CommitPlan {
     /// The version that the plan was shown with.
     pub version: u64,
-    /// Whether to go on although acknowledged writes may be missing at the owners that are left.
+    /// Whether to go on although quorum writes may be lost, or a keyspace with data gets fewer copies than its factor.
     #[serde(default)]
     pub accept_loss: bool,
 }
@@ -108,8 +108,10 @@ pub struct PlanOutcome {
     pub stranded: Vec<String>,
     /// Warnings to read before the commit.
     pub warnings: Vec<String>,
-    /// Token ranges in which writes at `quorum` may be missing afterwards, each as `[after, through]`.
+    /// Token ranges in which lost owners may have acknowledged quorum writes alone, each as `[after, through]`.
     pub unsure: Vec<[i64; 2]>,
+    /// Whether a commit is refused without `accept_loss`. The warnings say why.
+    pub needs_accept_loss: bool,
     /// Bytes that each node stores in addition, by name. A range that comes from several sources is stored once.
     #[serde(skip)]
     stored_bytes: BTreeMap<String, u64>,
@@ -174,7 +176,12 @@ impl Operator {
         let planned = if ring.staged.is_empty() {
             None
         } else {
-            Some(PlanOutcome { given_up: given_up(&ring), ..self.outcome(&ring).await })
+            let mut outcome = PlanOutcome { given_up: given_up(&ring), ..self.outcome(&ring).await };
+            let losses = self.planned_losses(&ring).await;
+            outcome.needs_accept_loss = !outcome.unsure.is_empty() || !losses.is_empty();
+            outcome.warnings.retain(|warning| !losses.contains(warning));
+            outcome.warnings.extend(losses.iter().map(|loss| format!("{loss}: a commit needs --accept-loss")));
+            Some(outcome)
         };
         PlanView {
             version: ring.version,
@@ -341,6 +348,7 @@ impl Operator {
                 partitions_in_words(&ring, &unsure)
             );
             why.extend(ring.stranded_by(&next).iter().map(|name| format!(". Keyspace {name} loses all its replicas")));
+            why.extend(self.losses(&ring, &next).await.iter().map(|loss| format!("; {loss}")));
             return Err(OperatorError::PlanConflict { why, next: "kula plan recover --accept-loss: does it".into() });
         }
         self.change_ring(RingChange::Recover { lost }, timeout).await?;
@@ -396,8 +404,11 @@ impl Operator {
 
     pub async fn change_ring(&self, change: RingChange, timeout: Duration) -> Result<(), OperatorError> {
         check_releases(&self.parts().ring.load(), &change, &self.parts().gossip.membership().load())?;
-        if let RingChange::BeginTransfer { version, .. } = change {
+        if let RingChange::BeginTransfer { version, accepts_loss } = change {
             self.check_keys(version).await?;
+            if !accepts_loss {
+                self.check_losses(version).await?;
+            }
         }
         let (reply, answer) = Reply::pair();
         self.parts().ring_actor.tell(Commit { change, reply })?;

@@ -5,8 +5,11 @@
 //! the transfer. It never serves again, because the ring that ends the transfer also begins its removal.
 //! A member with a successor needs no second transfer (`replace.rs`).
 
-use crate::{Arrival, Phase, Ring, RingFacts, StagedChange, TokenRange, TransferError, replace::successions};
-use kula_types::NodeId;
+use crate::{
+    Arrival, KeyspaceSettings, Phase, Ring, RingFacts, StagedChange, TokenRange, TransferError, coverage::is_quorum,
+    replace::successions,
+};
+use kula_types::{NodeId, Token};
 use std::collections::BTreeSet;
 
 /// Versions that a recovered ring skips, because the lost majority may have decided rings that this member never saw.
@@ -34,18 +37,39 @@ impl Ring {
         }
     }
 
-    /// The partitions in which writes at `quorum` may be missing once the lost members are gone, because too many of
-    /// their owners are lost, or because a stranded keyspace has no source at all. Empty without a transfer.
+    /// The partitions in which writes at `quorum` or `local_quorum` may be missing once the lost members are gone, because
+    /// too many of their owners are lost, or because a stranded keyspace has no source at all. Empty without a transfer.
     pub fn unsure_partitions(&self) -> Result<BTreeSet<u32>, TransferError> {
         let arrivals = self.arrivals_left().into_iter().filter(|arrival| {
             arrival.sources().len() < arrival.need()
                 || self.settings(&arrival.keyspace).is_some_and(|settings| self.is_stranded(settings))
         });
         let mut unsure: BTreeSet<u32> = arrivals.map(|arrival| arrival.partition).collect();
+        unsure.extend(self.partitions_with_lost_local_quorum());
         if self.transfer.as_ref().is_some_and(|transfer| !transfer.lost_staying().is_empty()) {
             unsure.extend(self.with_transfer_ended(self.version)?.unsure_partitions()?);
         }
         Ok(unsure)
+    }
+
+    /// The partitions that have yet to move, and in which lost members are a majority of a keyspace's owners in one data centre.
+    /// The other data centres may have enough sources for `quorum`, and still lack what those members acknowledged alone.
+    fn partitions_with_lost_local_quorum(&self) -> Vec<u32> {
+        if self.transfer.as_ref().is_none_or(|transfer| transfer.lost.is_empty()) {
+            return Vec::new();
+        }
+        let is_lost_at = |settings: &KeyspaceSettings, token: Token| {
+            let (owners, places) = (self.owner_sets(settings, token).before, self.former_places(token));
+            let lost = Vec::from_iter(owners.iter().copied().filter(|owner| self.is_lost(*owner)));
+            lost.iter().map(|node| self.dc_before(*node, places)).any(|dc| {
+                let near = |nodes: &[NodeId]| nodes.iter().filter(|node| self.dc_before(**node, places) == dc).count();
+                is_quorum(near(&lost), near(&owners))
+            })
+        };
+        let replications = self.replications();
+        let is_lost_in = |range: &TokenRange| replications.iter().any(|settings| is_lost_at(settings, range.through));
+        let unmoved = (0..self.partitions).filter(|partition| self.phase_of(*partition) != Phase::New);
+        unmoved.filter(|partition| self.segments(*partition).iter().any(is_lost_in)).collect()
     }
 
     /// The unsure partitions whose writes are all on healthy members now. The transfer takes them from there to a lost

@@ -5,7 +5,7 @@
 
 use crate::RingError;
 use kula_placement::{
-    Datacentre, KeyspaceSettings, PhaseStep, Ring, RingContextKey, RingFacts, RingNode, StagedChange,
+    Datacentre, KeyspaceSettings, PhaseStep, Ring, RingContextKey, RingFacts, RingNode, StagedChange, TransferError,
 };
 use kula_types::{Name, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -102,7 +102,12 @@ impl RingChange {
                 if !ring.has_plan_of(*version, *accepts_loss) {
                     return Err(RingError::PlanChanged { shown: *version, now: ring.version });
                 }
-                return Ok(Some(ring.begin_transfer(*accepts_loss)?));
+                let next = ring.begin_transfer(*accepts_loss);
+                // A keyspace without any replica is the greater harm, so the operator hears of that first.
+                if let Err(TransferError::TooFewSources { .. }) = next {
+                    ring.check_none_stranded(&ring.begin_transfer(true)?)?;
+                }
+                return Ok(Some(next?));
             }
             RingChange::StepTransfer { steps } => return Ok(ring.with_steps(steps)?),
             RingChange::EndTransfer { begun } => return Ok(ring.with_end_of(*begun)?),

@@ -4,7 +4,7 @@
 use crate::{RingChange, RingError};
 use kula_placement::{
     KeyspaceSettings, Partitioner, PhaseStep, Replication, Ring, RingContextKey, RingNode, Secret, StagedChange,
-    TransferError,
+    TransferError, form::FORMAT_NEWEST,
 };
 use kula_types::{ClusterId, NodeId};
 
@@ -104,4 +104,37 @@ fn a_keyspace_that_a_recovery_stranded_blocks_no_plan_and_gets_replicas_only_wit
         assert!(matches!(refusal, Err(RingError::Transfer(TransferError::TooFewSources { partitions: 16 }))));
         assert!(commit(&ring, vec![change], true).is_ok());
     }
+}
+
+/// Whether the commit of a plan needs an accepted loss.
+fn may_lose(ring: &Ring, changes: Vec<StagedChange>) -> bool {
+    assert!(commit(ring, changes.clone(), true).is_ok());
+    matches!(commit(ring, changes, false), Err(RingError::Transfer(TransferError::TooFewSources { .. })))
+}
+
+#[test]
+fn a_data_centres_quorum_is_given_up_only_with_an_accepted_loss() {
+    let nodes = (1..=6).map(|number| node(number, if number <= 4 { "dc1" } else { "dc2" })).collect();
+    let ring = create(&ring().with_nodes(nodes).unwrap(), "m", "dc1=4,dc2=2").unwrap();
+    let ring = apply(&ring, RingChange::RaiseFormat { format: FORMAT_NEWEST, version: ring.version }).unwrap();
+    let remove = |number| StagedChange::Remove { node: id(number) };
+    let replace = |number| StagedChange::Replace { old: id(number), new: node(number + 10, "dc2") };
+    // The keyspace kv has two copies in each data centre, so only two lost nodes of one are a quorum.
+    assert!(!may_lose(&ring, vec![remove(5)]) && !may_lose(&ring, vec![replace(5)]));
+    assert!(!may_lose(&ring, vec![remove(1), remove(5)]));
+    assert!(may_lose(&ring, vec![remove(5), remove(6)]) && may_lose(&ring, vec![replace(5), replace(6)]));
+    assert!(may_lose(&ring, vec![remove(5), remove(6), replicate("dc1=4")]));
+    for first in [remove(5), replace(5)] {
+        let under_way = commit(&ring, vec![first], false).unwrap();
+        assert!(may_lose(&under_way, vec![remove(6)]) && may_lose(&under_way, vec![replace(6)]));
+    }
+    let moving_away = commit(&ring, vec![replicate("dc1=4")], false).unwrap();
+    assert!(may_lose(&moving_away, vec![remove(5), remove(6)]));
+}
+
+#[test]
+fn the_only_node_of_a_data_centre_is_a_quorum_unless_it_never_got_data() {
+    assert!(may_lose(&ring(), vec![StagedChange::Replace { old: id(3), new: node(4, "dc2") }]));
+    let opening = commit(&ring(), vec![StagedChange::Join { node: node(4, "dc3") }], false).unwrap();
+    assert!(!may_lose(&opening, vec![StagedChange::Remove { node: id(4) }]));
 }

@@ -45,7 +45,7 @@ pub use machine::{CommitId, Effect, Event, Machine, MachineInit, Notice, PeerMes
 pub use member_tracker::{Changes, MemberTracker, Members};
 pub use messages::{Commit, Get, JoinHandle, Pull, RingChanged, RingHandle, Subscribe};
 pub use peer_messages::PeerRequests;
-pub use state::{FoundingRandoms, OpenOptions, give_up, load, load_checked, open, sole_member, store};
+pub use state::{BUILT_IN, FoundingRandoms, OpenOptions, give_up, load, load_checked, open, sole_member, store};
 
 /// The state files of the ring, in the root of the data directory.
 pub const STATE_FILES: [&str; 2] = [state::FILE, ballots::FILE];

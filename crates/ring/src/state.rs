@@ -20,7 +20,7 @@ use kula_types::{ClusterId, Name, NodeId};
 
 pub(crate) const FILE: &str = "ring.state";
 /// The keyspace that every cluster has from the start.
-const BUILT_IN: &str = "kv";
+pub const BUILT_IN: &str = "kv";
 
 /// The facts about this node and its cluster that `open` needs.
 #[derive(Clone, Debug)]

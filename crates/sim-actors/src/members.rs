@@ -38,11 +38,13 @@ impl Cluster {
             MemberCommand::Abort => Vec::new(),
         };
         self.count("member changes");
-        // The only copy went with the member's disk, so the operator has no choice.
-        let accept_loss = self.plan.rf == 1 && matches!(command, MemberCommand::GiveUp);
+        // The operator accepts what a plan warns of, but does not replace the member whose disk had the only copy.
+        let has_two_datacentres = self.plan.hosts.iter().any(|host| host.dc != self.plan.hosts[0].dc);
+        let may_accept_loss = self.plan.rf > 1 || has_two_datacentres || matches!(command, MemberCommand::GiveUp);
         // Refusals are common among faults, and change nothing.
-        self.machines[at]
-            .ask(Box::new(move |handles| Box::pin(async move { drop(commit(&handles, changes, accept_loss).await) })));
+        self.machines[at].ask(Box::new(move |handles| {
+            Box::pin(async move { drop(commit(&handles, changes, may_accept_loss).await) })
+        }));
     }
 
     fn switch_off_the_lost(&mut self) {
@@ -122,13 +124,16 @@ impl Cluster {
 }
 
 /// Plans the changes and commits them. Without changes it aborts the transfer.
-async fn commit(handles: &Handles, changes: Vec<PlanChange>, accept_loss: bool) -> Result<(), OperatorError> {
-    let mut version = None;
+async fn commit(handles: &Handles, changes: Vec<PlanChange>, may_accept_loss: bool) -> Result<(), OperatorError> {
+    let mut shown = None;
     for change in changes {
-        version = Some(handles.operator.plan_change(change, TIMEOUT).await?.version);
+        shown = Some(handles.operator.plan_change(change, TIMEOUT).await?);
     }
-    match version {
-        Some(version) => handles.operator.commit_plan(CommitPlan { version, accept_loss }, TIMEOUT).await,
+    match shown {
+        Some(plan) => {
+            let accept_loss = may_accept_loss && plan.outcome.is_some_and(|outcome| outcome.needs_accept_loss);
+            handles.operator.commit_plan(CommitPlan { version: plan.version, accept_loss }, TIMEOUT).await
+        }
         None => handles.operator.abort_plan(TIMEOUT).await,
     }
     .map(drop)

@@ -3,7 +3,7 @@
 use crate::{plan::MemberCommand, process::Message, world::World};
 use kula_actor::{Lost, Reply};
 use kula_fault::Mutant;
-use kula_placement::{Ring, RingNode, StagedChange};
+use kula_placement::{Ring, RingNode, StagedChange, TransferError};
 use kula_ring::{RingChange, RingError};
 use kula_types::NodeId;
 use std::sync::Arc;
@@ -139,12 +139,16 @@ fn commit(world: &mut World, machine: usize, change: RingChange) {
     world.trace.count("member changes");
     // The only copy went with the member's disk, so the operator has no choice.
     let accepts_loss = world.plan.rf == 1 && matches!(change, RingChange::Stage(StagedChange::Remove { .. }));
+    let has_two_datacentres = world.plan.has_two_datacentres();
     world.step(machine, |process, step| {
         let post = process.post.clone();
         let reply = Reply::new(move |answer: Result<Result<Arc<Ring>, RingError>, Lost>| {
             if let Ok(Ok(ring)) = answer
                 && !ring.staged.is_empty()
             {
+                // The same holds for a member that was a quorum of its data centre by itself.
+                let is_unsure = || matches!(ring.begin_transfer(false), Err(TransferError::TooFewSources { .. }));
+                let accepts_loss = accepts_loss || (has_two_datacentres && is_unsure());
                 let change = RingChange::BeginTransfer { version: ring.version, accepts_loss };
                 post.message(Message::RingCommit { change, reply: Reply::ignored() });
             }

@@ -3,7 +3,7 @@
 use crate::{
     backup::{backup, json_of, store_in, write},
     cluster::{Cluster, Sandboxes, arguments, wait_for},
-    cluster_grows::{commit, plan, wait_moved},
+    cluster_grows::{commit, commit_accepting_loss, plan, wait_moved},
     harness::{HANG, Node, Sandbox},
     restore_table::{kula, script},
     tls::{fails_with, run},
@@ -73,6 +73,8 @@ fn a_strict_keyspace_is_backed_up_and_restored_without_a_rack_whose_nodes_are_th
         cluster.spawn(number);
         let name = format!("n{number}");
         wait_for("the new directory to be noticed", HANG, || plan(&n1)["replaceable"] == json!([name]));
+        // The sloppy keyspace kv is in use now, and both nodes of the rack could have acknowledged a write to it.
+        let commit = if number == rack[0] { commit_accepting_loss } else { commit };
         commit(&n1, &[json!({ "change": "replace", "node": name })]);
         wait_moved(&n1);
         cluster.wait_ready(number);

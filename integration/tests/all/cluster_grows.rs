@@ -30,6 +30,13 @@ pub fn commit(client: &Client, changes: &[Value]) {
     post(client, "/v1/plan/commit", &json!({ "version": planned["version"] }));
 }
 
+/// As `commit`, for a plan that is refused unless the operator accepts a loss.
+pub fn commit_accepting_loss(client: &Client, changes: &[Value]) {
+    let planned = changes.iter().fold(Value::Null, |_, change| post(client, "/v1/plan", change));
+    assert_eq!(planned["outcome"]["needs_accept_loss"], true, "{planned}");
+    post(client, "/v1/plan/commit", &json!({ "version": planned["version"], "accept_loss": true }));
+}
+
 pub fn wait_moved(client: &Client) {
     let took = wait_for("the data to have moved", HANG, || plan(client)["transfer"].is_null());
     println!("moved after {took:?}");
@@ -176,7 +183,7 @@ fn one_node_becomes_three_and_alone_again_has_the_writes_that_it_missed() {
     let is_whole = || states_of(&first).iter().filter(|(_, state)| state == "up").count() == 3;
     wait_for("n1 to see the others", HANG, is_whole);
     assert_eq!(first.get("/v1/replica/t/lww/missed-0").status, 404);
-    commit(&first, &[json!({ "change": "leave", "node": "n2" }), json!({ "change": "leave", "node": "n3" })]);
+    commit_accepting_loss(&first, &["n2", "n3"].map(|node| json!({ "change": "leave", "node": node })));
     wait_moved(&first);
     for mut node in others {
         assert!(node.wait().success(), "a node that has left ends by itself");
@@ -257,7 +264,7 @@ fn the_last_node_makes_a_ring_of_its_own_though_a_transfer_is_under_way() {
     // Without n3 the other owners never get what it holds.
     let planned = post(&first, "/v1/plan", &json!({ "change": "leave", "node": "n3" }));
     cluster.kill(3);
-    post(&first, "/v1/plan/commit", &json!({ "version": planned["version"] }));
+    post(&first, "/v1/plan/commit", &json!({ "version": planned["version"], "accept_loss": true }));
     cluster.kill(2);
     let warns = || first.ask("POST", "/v1/plan/recover", &[], b"{}").text().contains("missing in 512 of 512");
     wait_for("the loss to be named", HANG, warns);
@@ -282,7 +289,13 @@ fn a_node_leaves_though_it_keeps_hints_for_a_member_that_is_given_up() {
     assert_eq!(cluster.node(3).put("/kv/t/lww/hinted", "value").status, 204);
     wait_for("n3 to keep a hint", HANG, || cluster.hints(3) > 0);
     commit(&first, &[json!({ "change": "leave", "node": "n3" }), json!({ "change": "join", "node": "n4" })]);
-    give_up(&first, "n2");
+    // Two nodes are left for three copies.
+    post_until_it_fits(&first, "/v1/plan", || json!({ "change": "remove", "node": "n2" }));
+    post_until_it_fits(
+        &first,
+        "/v1/plan/commit",
+        || json!({ "version": plan(&first)["version"], "accept_loss": true }),
+    );
     wait_moved(&first);
     joining.wait_ready();
     assert_eq!(members(&first), ["n1", "n4"]);

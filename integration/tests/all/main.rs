@@ -26,6 +26,7 @@ mod cluster_forgets;
 mod cluster_forming;
 mod cluster_grows;
 mod cluster_late;
+mod cluster_losses;
 mod cluster_lost;
 mod cluster_minority;
 mod cluster_refusals;

@@ -59,7 +59,7 @@ pub enum Plan {
         /// The version that `kula plan show` printed
         #[arg(long = "version", value_name = "V")]
         ring: u64,
-        /// Go on although too few replicas of some keys are left to be sure of all their writes
+        /// Go on although quorum writes may be lost, or a keyspace with data gets fewer copies than its replication factor
         #[arg(long)]
         accept_loss: bool,
         /// Return only when all data has moved

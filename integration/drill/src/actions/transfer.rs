@@ -24,6 +24,8 @@ pub struct Transfer {
     /// The nodes that are given up with their data, and those that were started for the transfer's sake.
     lost: Names,
     returned: Names,
+    /// Whether the next commit leaves a data centre with fewer nodes than a keyspace has copies.
+    lowers_copies: bool,
     /// The nodes for which any plan said that it would wait.
     named: Names,
     /// The nodes for which the last plan may wait, and those that send its data.
@@ -46,6 +48,9 @@ impl Transfer {
         let change = format!("{} {name}", if node.is_up() { "leave" } else { "remove" });
         self.place = Some(node.place);
         self.lost.extend((!node.is_up()).then(|| name.to_owned()));
+        let (dc, ring) = (node.place.dc, drill.cluster.ring());
+        let factor = drill.replication().factor(dc).max(BUILT_IN.factor(dc));
+        self.lowers_copies = ring.names_in(|place| place.dc == dc).len() <= factor;
         self.departing.push(node);
         self.commit(drill, &change).map(drop)
     }
@@ -165,7 +170,8 @@ impl Transfer {
         if !self.awaited.is_empty() {
             drill.tell(format!("the plan waits for {:?}", self.awaited));
         }
-        let ended = drill.run(&format!("plan commit --version {} --yes", plan["version"]))?;
+        let consent = if std::mem::take(&mut self.lowers_copies) { " --accept-loss" } else { "" };
+        let ended = drill.run(&format!("plan commit --version {} --yes{consent}", plan["version"]))?;
         let was_moving = !plan["transfer"].is_null();
         if ended.is(0) {
             return Ok(was_moving);
