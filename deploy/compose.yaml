@@ -3,7 +3,7 @@
 name: kula
 
 x-node: &node
-  image: ${KULA_IMAGE:-kula:0.5.0}
+  image: ${KULA_IMAGE:-kula:0.6.0}
   command: [node, --insecure, --expect, "3", --seed, "n1:7000", --seed, "n2:7000", --seed, "n3:7000"]
   restart: unless-stopped
   stop_grace_period: 2m

@@ -27,7 +27,8 @@ suite release main "binary packages" "a release: its files, Testcontainers, Kube
 suite_release() {
     integration/kubernetes/install
     PATH=$PWD/target/kubernetes/tools/bin:$PATH
-    release=$(deploy/release "$binary")
+    # These files are never published, and the machine may not reach the advisories.
+    release=$(deploy/release --unchecked "$binary")
     deploy/check-release "$release"
     integration/testcontainers/run "$release"/kula-testing-image-*.tar
     integration/kubernetes/run "$release"/kula-image-*.tar "$release"/kula-*.tgz
@@ -47,7 +48,7 @@ suite_kafka() { KULA_TEST_SEED=$seed clients/kafka-connect/check; }
 
 suite api main programs "the Rust API beside the releases'"
 suite_api() {
-    for commit in 8346dd5a 31a6729f 0ef3b95b; do integration/api/compare.py $commit; done
+    for commit in 61beeb26 8346dd5a 31a6729f 0ef3b95b; do integration/api/compare.py $commit; done
 }
 
 suite install main programs "cargo install"

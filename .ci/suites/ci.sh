@@ -41,7 +41,7 @@ suite previous main build "earlier releases for the upgrade tests"
 suite_previous() {
     deploy/previous
     if is_all; then
-        for commit in 31a6729f 0ef3b95b 615e5a7a 25c1d2c5; do deploy/previous $commit; done
+        for commit in 8346dd5a 31a6729f 0ef3b95b 615e5a7a 25c1d2c5; do deploy/previous $commit; done
     fi
 }
 

@@ -1,4 +1,4 @@
-# Makes the files of a release for a tag such as v0.5.0, checks them, and attaches them to a draft, which a person publishes.
+# Makes the files of a release for a tag such as v0.6.0, checks them, and attaches them to a draft, which a person publishes.
 name: release
 on:
   push:
@@ -35,7 +35,7 @@ jobs:
           sudo apt-get install -y buildah aardvark-dns busybox-static default-jdk-headless maven podman runc python3-venv rpm
           rustup toolchain install
           rustup component add llvm-tools
-      - name: Make the release
+      - name: Check the advisories, and make the release
         run: deploy/release
       - name: Install and start each file
         run: sudo deploy/check-release target/releases/kula-*

@@ -3,7 +3,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>kula</groupId>
   <artifactId>kula-kafka-connect</artifactId>
-  <version>0.5.0</version>
+  <version>0.6.0</version>
   <name>Kula source connector for Kafka Connect</name>
 
   <properties>

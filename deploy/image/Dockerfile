@@ -1,4 +1,4 @@
-# deploy/static && docker build -f deploy/image/Dockerfile -t kula:0.5.0 target/static
+# deploy/static && docker build -f deploy/image/Dockerfile -t kula:0.6.0 target/static
 # An image without a shell cannot run mkdir, so this stage makes the directory.
 FROM scratch AS directory
 WORKDIR /data

@@ -22,7 +22,7 @@ spec:
           # The image has no shell, so the step that must succeed first is an init container.
           initContainers:
             - name: create
-              image: kula:0.5.0
+              image: kula:0.6.0
               # The service leads to any node that is ready, so the backup goes on while one is lost.
               args: [backup, create, --to, $(STORE), --at, "https://kula-clients:7080", --certs, /certs]
               envFrom: [{secretRef: {name: kula-backup}}]
@@ -35,7 +35,7 @@ spec:
                 capabilities: {drop: [ALL]}
           containers:
             - name: prune
-              image: kula:0.5.0
+              image: kula:0.6.0
               args: [backup, prune, --from, $(STORE), --keep-last, "7", --keep-within, 14d, --at, "https://kula-clients:7080", --certs, /certs]
               envFrom: [{secretRef: {name: kula-backup}}]
               volumeMounts: [{name: certs, mountPath: /certs, readOnly: true}]

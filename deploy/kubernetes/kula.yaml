@@ -76,7 +76,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: kula}
       containers:
         - name: kula
-          image: kula:0.5.0
+          image: kula:0.6.0
           args: [node, --expect, "3", --seed, "kula-0.kula:7000", --seed, "kula-1.kula:7000", --seed, "kula-2.kula:7000"]
           env:
             - name: KULA_NODE_NAME

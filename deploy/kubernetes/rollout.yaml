@@ -20,7 +20,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: rollout
-          image: kula:0.5.0
+          image: kula:0.6.0
           args: [rollout, kula, --at, "https://kula:7080", --certs, /certs]
           resources:
             requests: {cpu: 100m, memory: 128Mi}

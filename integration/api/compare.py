@@ -111,7 +111,7 @@ def set_conflict_aside(old: Crates, new: Crates) -> None:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("commit", nargs="?", default="8346dd5a", help="the release; 0.4.0 unless given")
+    parser.add_argument("commit", nargs="?", default="61beeb26", help="the release; 0.5.0 unless given")
     commit = parser.parse_args().commit
     install_checker()
     old = released(commit)

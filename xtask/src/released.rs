@@ -14,8 +14,8 @@ use crate::{
 use anyhow::{Context, ensure};
 use std::{fs, os::unix::fs::symlink, path::Path, process::Command};
 
-/// The commits of the releases, newest first: 0.4.0, 0.3.0 and 0.2.0.
-const RELEASES: [&str; 3] = ["8346dd5a", "31a6729f", "0ef3b95b"];
+/// The commits of the releases, newest first: 0.5.0, 0.4.0, 0.3.0 and 0.2.0.
+const RELEASES: [&str; 4] = ["61beeb26", "8346dd5a", "31a6729f", "0ef3b95b"];
 const EXAMPLE_ACTORS: [&str; 2] = ["audit", "expiry"];
 /// Names for the template, one for each choice of its flags.
 const TEMPLATE_ACTORS: [(&str, Flags); 4] = [

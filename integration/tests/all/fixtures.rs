@@ -157,6 +157,11 @@ fn encrypted_directories_of_format_6_open_whole() {
     assert_opens_whole("8346dd5a", 6);
 }
 
+#[test]
+fn encrypted_directories_of_format_7_open_whole() {
+    assert_opens_whole("61beeb26", 7);
+}
+
 /// The events about rows, in an order that does not depend on which log answers first.
 fn row_events(feed: &str) -> BTreeSet<String> {
     let events = feed.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
@@ -380,8 +385,13 @@ fn a_backup_of_format_5_is_restored_whole() {
 }
 
 #[test]
-fn a_backup_of_the_last_release_is_restored_whole() {
+fn a_backup_of_format_6_is_restored_whole() {
     assert_backup_is_restored_whole("8346dd5a");
+}
+
+#[test]
+fn a_backup_of_the_last_release_is_restored_whole() {
+    assert_backup_is_restored_whole("61beeb26");
 }
 
 fn assert_archive_is_restored_to_its_time(commit: &str) {
@@ -397,6 +407,11 @@ fn an_archive_of_format_5_is_restored_to_its_time() {
 }
 
 #[test]
-fn an_archive_of_the_last_release_is_restored_to_its_time() {
+fn an_archive_of_format_6_is_restored_to_its_time() {
     assert_archive_is_restored_to_its_time("8346dd5a");
+}
+
+#[test]
+fn an_archive_of_the_last_release_is_restored_to_its_time() {
+    assert_archive_is_restored_to_its_time("61beeb26");
 }

@@ -7,7 +7,7 @@ use crate::{
     harness::{HANG, Node, Sandbox},
     restore_table::{kula, script},
     tls::{Secure, fails_with, succeeds},
-    upgrade::{LAST_RELEASE, released},
+    upgrade::released,
 };
 use kula_cql::{
     client::{Blocking, Config, Options},
@@ -189,7 +189,7 @@ fn a_flood_of_prepared_statements_is_counted_and_logged_once() {
 
 #[test]
 fn a_weight_a_time_limit_and_a_long_setting_wait_until_the_upgrade_is_finalized() {
-    let Some(old) = released(LAST_RELEASE) else { return };
+    let Some(old) = released("8346dd5a") else { return };
     let cluster = Secure(Sandbox::new("neighbours_finalize"));
     let up = cluster.local(&format!("cluster up 1 --secure --base {}", cluster.0.address_of(0)));
     let envs = up.get_envs().filter_map(|(name, value)| Some((name, value?)));

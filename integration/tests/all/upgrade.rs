@@ -15,7 +15,7 @@ use std::{
 };
 
 /// The only earlier release that CI builds.
-pub const LAST_RELEASE: &str = "8346dd5a";
+pub const LAST_RELEASE: &str = "61beeb26";
 
 /// The binary of an earlier commit. None at a level that does not build it, which lists the test as skipped.
 pub fn released(commit: &str) -> Option<PathBuf> {
@@ -136,13 +136,22 @@ fn assert_upgrades(old: &Path, old_version: &str, end: impl FnOnce(&Rolling<'_>)
 // Promise: P18, R37, R38
 #[test]
 fn nodes_go_from_the_last_release_to_this_one_and_back_without_a_failed_request() {
-    assert_upgrades_with_conditional_writes(LAST_RELEASE, "0.4.0");
+    assert_upgrades_with_conditional_writes(LAST_RELEASE, "0.5.0");
 }
 
 #[test]
-fn a_cluster_with_a_node_of_the_last_release_moves_rows_and_after_finalizing_sstables() {
-    let Some(old) = released(LAST_RELEASE) else { return };
-    let (sandboxes, release) = (Sandboxes::new("upgrade_moves", 3), Cell::new(old.as_path()));
+fn a_node_joins_a_cluster_of_the_last_release_and_leaves_after_finalizing() {
+    assert_moves_before_and_after_finalizing(LAST_RELEASE, |_| ());
+}
+
+#[test]
+fn a_cluster_with_a_node_of_format_6_moves_rows_and_after_finalizing_sstables() {
+    assert_moves_before_and_after_finalizing("8346dd5a", |joined| assert_eq!(sstable_bytes(joined), 0));
+}
+
+fn assert_moves_before_and_after_finalizing(commit_of_old: &str, check_joined: impl FnOnce(&Client)) {
+    let Some(old) = released(commit_of_old) else { return };
+    let (sandboxes, release) = (Sandboxes::new(&format!("upgrade_moves_{commit_of_old}"), 3), Cell::new(old.as_path()));
     let mut rolling = Rolling::start(&sandboxes, &release);
     let bulk = write_bulk(rolling.cluster.node(1));
     let spare = sandboxes.home.member("n4", &sandboxes.home.address_of(4));
@@ -151,7 +160,7 @@ fn a_cluster_with_a_node_of_the_last_release_moves_rows_and_after_finalizing_sst
     commit(&first, &[serde_json::json!({ "change": "join", "node": "n4" })]);
     wait_moved(&first);
     new.wait_ready();
-    assert_eq!(sstable_bytes(&new), 0);
+    check_joined(&new);
     assert_all_there(&new, "/kv", "all", &bulk);
 
     release.set(binary());
@@ -165,6 +174,12 @@ fn a_cluster_with_a_node_of_the_last_release_moves_rows_and_after_finalizing_sst
     wait_moved(&first);
     assert!(sstable_bytes(&first) > 0);
     assert_all_there(&first, "/v1/replica", "", &bulk);
+}
+
+// Promise: P18, R37, R38
+#[test]
+fn nodes_go_from_format_6_to_this_release_and_back_without_a_failed_request() {
+    assert_upgrades_with_conditional_writes("8346dd5a", "0.4.0");
 }
 
 // Promise: P18, R37, R38
@@ -183,7 +198,7 @@ fn assert_upgrades_with_conditional_writes(commit: &str, version: &str) {
     let Some(old) = released(commit) else { return };
     assert_upgrades(&old, version, |rolling| {
         assert_eq!([rolling.claim("before").status, rolling.claim("before").status], [204, 412]);
-        assert!(rolling.finalize().unwrap().starts_with("the cluster writes format 7"));
+        assert!(rolling.finalize().unwrap().starts_with("the cluster writes format 8"));
         assert_eq!([rolling.claim("before").status, rolling.claim("after").status], [412, 204]);
     });
 }
@@ -194,7 +209,7 @@ fn nodes_go_from_format_3_to_this_release_and_back_without_a_failed_request() {
     let Some(old) = released("615e5a7a") else { return };
     assert_upgrades(&old, "0.1.0", |rolling| {
         assert_eq!(rolling.claim("claim").problem(), (501, "K0502".into()));
-        assert!(rolling.finalize().unwrap().starts_with("the cluster writes format 7"));
+        assert!(rolling.finalize().unwrap().starts_with("the cluster writes format 8"));
         assert_eq!([rolling.claim("claim").status, rolling.claim("claim").status], [204, 412]);
     });
 }
@@ -213,9 +228,9 @@ fn nodes_go_to_this_release_and_back_without_a_failed_request_until_the_upgrade_
     assert!(refusal.contains("K0414") && refusal.contains("n3 knows only format 2"), "{refusal}");
 
     rolling.restart(3, new);
-    assert!(rolling.finalize().unwrap().starts_with("the cluster writes format 7;"));
+    assert!(rolling.finalize().unwrap().starts_with("the cluster writes format 8;"));
     let Rolling { mut cluster, acknowledged, .. } = rolling;
-    wait_for("n3 to have the format", HANG, || cluster.node(3).get("/v1/upgrade").json()["format"] == 7);
+    wait_for("n3 to have the format", HANG, || cluster.node(3).get("/v1/upgrade").json()["format"] == 8);
     cluster.kill(3);
     release.set(&old);
     cluster.spawn(3);
