@@ -17,7 +17,7 @@ use kula_gossip::{Gossip, GossipEvent};
 use kula_operator::Readiness;
 use kula_replica::Replicas;
 use kula_ring::{Changes, MemberTracker, Members, RingChanged, RingHandle};
-use kula_storage::{BindCluster, IdentityActor};
+use kula_storage::{BindCluster, IdentityActor, RecordShards};
 use kula_transport::{LinkState, Peers};
 use kula_types::{Mono, NodeId};
 use std::{sync::Arc, time::Duration};
@@ -36,6 +36,7 @@ pub(crate) struct MembershipActor {
     is_format_newest: bool,
     /// Whether the shards, transport and gossip were told of cluster format 6.
     has_format_6: bool,
+    records_shards: bool,
     /// Whether a timer is set that checks again if the node is ready.
     is_settling: bool,
     /// Whether the node had no ring when it last looked.
@@ -71,6 +72,7 @@ pub(crate) fn spawn(parts: Parts, thread: ActorThread, registry: &Registry) -> (
         lacked_ring: false,
         is_format_newest: false,
         has_format_6: false,
+        records_shards: false,
     })
 }
 
@@ -85,6 +87,10 @@ impl MembershipActor {
             self.parts.replicas.append_to_manifests();
             self.parts.peers.allow_rests();
             self.parts.gossip.allow_summaries();
+        }
+        if ring.records_shards() && !std::mem::replace(&mut self.records_shards, true) {
+            // Fails only while the node is stopping.
+            drop(self.parts.identity.tell_forced(RecordShards));
         }
         let membership = self.parts.gossip.membership().load();
         let Changes { admission, members, bind } = self.member_tracker.look(&ring, &membership);

@@ -156,6 +156,9 @@ impl StartError {
                 "put this file back from any copy of the directory; or accept the loss of what it held: --accept-loss"
                     .into()
             }
+            StartError::Storage(StorageError::ShardWentBack { .. }) => {
+                "put the newest copy of that folder in its place; or accept the loss of what it lacks: --accept-loss".into()
+            }
             StartError::Storage(StorageError::ManifestDamaged { .. }) => {
                 "start once with --accept-loss: the list is made anew from the tables that are there".into()
             }
@@ -201,6 +204,7 @@ fn of_storage(error: &StorageError) -> Code {
         StorageError::Log(error) if matches!(**error, LogError::Newer { .. }) => codes::DIRECTORY_TOO_NEW,
         StorageError::TableDamaged { .. } => codes::TABLE_DAMAGED,
         StorageError::ManifestDamaged { .. } => codes::STATE_FILE_DAMAGED,
+        StorageError::ShardWentBack { .. } => codes::SHARD_WENT_BACK,
         StorageError::Config(_) | StorageError::ShardsFixed { .. } => codes::CONFIG_BAD_VALUE,
         StorageError::Damaged { .. } => codes::RANGE_UNKNOWN,
         _ => codes::DIRECTORY_UNUSABLE,

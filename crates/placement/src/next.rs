@@ -13,8 +13,13 @@ impl Ring {
         self.format >= 8
     }
 
-    /// Whether members know the requests and schema entries with which whole owners are compared below a seal.
-    pub fn checks_sealed_data(&self) -> bool {
+    /// Whether members hash data that another node has copied outside of their `repair.budget`.
+    pub fn hashes_copies(&self) -> bool {
+        self.format >= 8
+    }
+
+    /// Whether the identity file has the generations of the shards, so that a start notices one that went back.
+    pub fn records_shards(&self) -> bool {
         self.format >= 8
     }
 }

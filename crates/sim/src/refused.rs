@@ -290,6 +290,7 @@ pub fn storage_start(error: &StorageError) -> RefusalKind {
         StorageError::Damaged { .. } => Sometimes("start: storage Damaged"),
         StorageError::TableDamaged { .. } => Sometimes("start: storage TableDamaged"),
         StorageError::Fenced { .. } => Sometimes("start: storage Fenced"),
+        StorageError::ShardWentBack { .. } => Sometimes("start: storage ShardWentBack"),
         StorageError::LogMissing => Never("no fault here removes a file"),
         StorageError::IdentityMissing => Never("no fault here removes a file"),
         StorageError::TooLarge { .. }

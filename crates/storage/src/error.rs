@@ -71,6 +71,11 @@ pub enum StorageError {
     IdentityDamaged { what: Arc<str> },
     #[error("the manifest of shard {shard} is damaged: {what}")]
     ManifestDamaged { shard: u16, what: Arc<str> },
+    /// Flushed writes may be gone. Start with `Loss::Accept` to go on without them.
+    #[error(
+        "{folder} is older than its node: it has generation {found}, and the node has stored generation {stored} there"
+    )]
+    ShardWentBack { folder: Arc<str>, found: u64, stored: u64 },
     /// Start with `Loss::Accept` to go on without what cannot be read.
     #[error("shard {shard} has a table that cannot be opened: {what}")]
     TableDamaged { shard: u16, what: Arc<str> },

@@ -19,13 +19,21 @@ use kula_disk::{
     log::Position,
 };
 use kula_types::{ClusterId, Cursor, DirectoryAge, Life, NodeId, Timestamp, Truncated};
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
 
 pub(crate) const FILE: &str = "identity";
 pub(crate) const LOCK: &str = "lock";
 /// An empty file in a directory with stripes, for the case that the identity is lost.
 const STRIPES: &str = "stripes";
 const FORMAT: Format = Format { magic: *b"KULAIDEN", version: 2 };
+/// The format with the shards' generations, from cluster format 8 on.
+const FORMAT_3: Format = Format { version: 3, ..FORMAT };
 /// The format before directories had ages.
 const FORMAT_1: Format = Format { version: 1, ..FORMAT };
 /// Bytes before the ages of peers. Unused ones are zero and reserved for later fields.
@@ -52,6 +60,14 @@ pub struct Identity {
     pub log: LogExtent,
 }
 
+/// All contents of the file.
+#[derive(Debug, PartialEq, Eq)]
+struct Stored {
+    identity: Identity,
+    ages: StoredAges,
+    generations: Vec<u64>,
+}
+
 /// The identity file of a directory that this process holds.
 pub struct IdentityFile {
     disk: Arc<dyn Disk>,
@@ -59,6 +75,11 @@ pub struct IdentityFile {
     ages: StoredAges,
     /// `Identity::log` as it is now. Stored with the next lease.
     log: SharedExtent,
+    /// The stored generation of each shard's manifest; empty before cluster format 8.
+    generations: Vec<u64>,
+    /// The generations as they are now. Stored with the next lease, if `records_shards` is set.
+    shards: Vec<Arc<AtomicU64>>,
+    records_shards: bool,
     /// The error of a write that left the file's contents uncertain. Once it is set, nothing more is written.
     failure: Option<Arc<str>>,
     _lock: Box<dyn DiskLock>,
@@ -88,9 +109,13 @@ pub fn has_lock_file(disk: &dyn Disk) -> Result<bool, StorageError> {
 /// Reads the identity file without locking or writing; None in a new directory. Fails if the file is damaged, is missing
 /// beside data, or has another number of shards than `shards`.
 pub fn read_identity(disk: &dyn Disk, shards: Option<u16>) -> Result<Option<(Identity, StoredAges)>, StorageError> {
+    Ok(read_checked(disk, shards)?.map(|Stored { identity, ages, .. }| (identity, ages)))
+}
+
+fn read_checked(disk: &dyn Disk, shards: Option<u16>) -> Result<Option<Stored>, StorageError> {
     match (read(disk)?, shards) {
         (None, _) if holds_data(disk)? => Err(StorageError::IdentityMissing),
-        (Some((Identity { shards: have, .. }, _)), Some(asked)) if asked != have => {
+        (Some(Stored { identity: Identity { shards: have, .. }, .. }), Some(asked)) if asked != have => {
             Err(StorageError::ShardsFixed { have, asked })
         }
         (stored, _) => Ok(stored),
@@ -118,7 +143,9 @@ pub fn remake_identity(
     }
     let beside = read_beside(disk)?;
     let (identity, ages) = match (beside, sole) {
-        (Some((identity, ages)), _) => (Identity { lease: identity.lease.max(Some(lease)), ..identity }, ages),
+        (Some(Stored { identity, ages, .. }), _) => {
+            (Identity { lease: identity.lease.max(Some(lease)), ..identity }, ages)
+        }
         (None, Some((node, cluster))) => {
             let shards = disk.list("")?.iter().filter(|name| layout::is_shard(name)).count();
             let shards = u16::try_from(shards).unwrap_or(u16::MAX);
@@ -160,7 +187,7 @@ impl IdentityFile {
     /// Locks the directory, then reads the file, or creates it if the directory is new.
     pub fn open_or_create(disk: Arc<dyn Disk>, shards: Option<u16>) -> Result<Self, StorageError> {
         let lock = disk.lock(LOCK)?;
-        let (current, ages) = match read_identity(&*disk, shards)? {
+        let Stored { identity: current, ages, generations } = match read_checked(&*disk, shards)? {
             Some(stored) => stored,
             None => {
                 let shards = shards.unwrap_or_else(cores);
@@ -178,11 +205,12 @@ impl IdentityFile {
                     disk.create(STRIPES)?;
                 }
                 atomic::write_atomic(&*disk, FILE, FORMAT, &encode(&identity, &StoredAges::default()))?;
-                (identity, StoredAges::default())
+                Stored { identity, ages: StoredAges::default(), generations: Vec::new() }
             }
         };
-        let log = SharedExtent::new(current.log);
-        Ok(IdentityFile { disk, current, ages, log, failure: None, _lock: lock })
+        let (log, records_shards) = (SharedExtent::new(current.log), !generations.is_empty());
+        let shards = generations.iter().map(|generation| Arc::new((*generation).into())).collect();
+        Ok(IdentityFile { disk, current, ages, log, generations, shards, records_shards, failure: None, _lock: lock })
     }
 
     pub fn identity(&self) -> Identity {
@@ -207,6 +235,24 @@ impl IdentityFile {
     /// Sets the shared value in which the commit log publishes its extent.
     pub fn watch_log(&mut self, log: SharedExtent) {
         self.log = log;
+    }
+
+    pub(crate) fn generations(&self) -> &[u64] {
+        &self.generations
+    }
+
+    /// Sets the shared values in which the shards publish their generations.
+    pub(crate) fn watch_shards(&mut self, shards: Vec<Arc<AtomicU64>>) {
+        self.shards = shards;
+    }
+
+    /// Lets each later write have the shards' generations. The ring that allows it must be durable.
+    pub fn record_shards(&mut self) {
+        self.records_shards = true;
+    }
+
+    fn generations_now(&self) -> Vec<u64> {
+        self.shards.iter().filter(|_| self.records_shards).map(|generation| generation.load(Relaxed)).collect()
     }
 
     /// Stores what the commit log holds now. Called before an orderly stop, after which files may be moved by hand.
@@ -236,7 +282,7 @@ impl IdentityFile {
     /// Stores the clock's lease and the ages, durably. The lease may be shorter than before, to correct a wrong clock.
     pub fn renew(&mut self, lease: Option<Timestamp>, ages: StoredAges) -> Result<(), StorageError> {
         let identity = Identity { lease: lease.or(self.current.lease), log: self.log.get(), ..self.current };
-        if (identity, &ages) == (self.current, &self.ages) {
+        if (identity, &ages) == (self.current, &self.ages) && self.generations == self.generations_now() {
             return Ok(());
         }
         self.store(identity, ages).map_err(|error| match error {
@@ -249,11 +295,13 @@ impl IdentityFile {
         if let Some(cause) = &self.failure {
             return Err(StorageError::Fenced { cause: cause.clone() });
         }
-        if let Err(error) = atomic::write_in_turn(&*self.disk, FILE, FORMAT, &encode(&identity, &ages)) {
+        let stored = Stored { identity, ages, generations: self.generations_now() };
+        let (format, payload) = stored.encode();
+        if let Err(error) = atomic::write_in_turn(&*self.disk, FILE, format, &payload) {
             self.failure = Some(error.to_string().into()).filter(|_| !error.is_temporary());
             return Err(error.into());
         }
-        (self.current, self.ages) = (identity, ages);
+        (self.current, self.ages, self.generations) = (stored.identity, stored.ages, stored.generations);
         Ok(())
     }
 }
@@ -265,29 +313,48 @@ fn draw_node(disk: &dyn Disk) -> Result<NodeId, StorageError> {
     Ok(NodeId(uuid::Builder::from_random_bytes(random).into_uuid()))
 }
 
-fn read(disk: &dyn Disk) -> Result<Option<(Identity, StoredAges)>, StorageError> {
-    match atomic::read_atomic(disk, FILE, FORMAT) {
-        Ok(None) => Ok(None),
-        Ok(Some(payload)) => {
-            let (mut identity, ages) = decode(&payload)?;
-            // The disk may have lost the last write silently, so the previous version is compared. It may also be older
-            // and have a higher lease, if a clock was wrong.
-            let beside = read_beside(disk)?;
-            let later = beside.filter(|(_, beside)| beside.own > ages.own);
-            identity.lease = identity.lease.max(later.and_then(|(beside, _)| beside.lease));
-            Ok(Some((identity, ages)))
-        }
-        Err(StateError::Older { found: 1, .. }) => {
-            let payload = atomic::read_atomic(disk, FILE, FORMAT_1).map_err(unreadable)?;
-            payload.map(|payload| decode_1(&payload)).transpose()
-        }
-        Err(error) => Err(unreadable(error)),
-    }
+fn read(disk: &dyn Disk) -> Result<Option<Stored>, StorageError> {
+    let Some(read) = atomic::read_since(disk, FILE, FORMAT_3, FORMAT_1.version).map_err(unreadable)? else {
+        return Ok(None);
+    };
+    let mut stored = Stored::decode(read.version, &read.payload)?;
+    // The disk may have lost the last write silently, so the previous version is compared. It may also be older
+    // and have a higher lease, if a clock was wrong.
+    let later = read_beside(disk)?.filter(|beside| beside.ages.own > stored.ages.own);
+    stored.identity.lease = stored.identity.lease.max(later.and_then(|beside| beside.identity.lease));
+    Ok(Some(stored))
 }
 
 /// Reads the other version of the file: the previous one, or a later one whose rename was lost.
-fn read_beside(disk: &dyn Disk) -> Result<Option<(Identity, StoredAges)>, StorageError> {
-    Ok(atomic::read_beside(disk, FILE, FORMAT)?.and_then(|payload| decode(&payload).ok()))
+fn read_beside(disk: &dyn Disk) -> Result<Option<Stored>, StorageError> {
+    for format in [FORMAT_3, FORMAT] {
+        if let Some(payload) = atomic::read_beside(disk, FILE, format)? {
+            return Ok(Stored::decode(format.version, &payload).ok());
+        }
+    }
+    Ok(None)
+}
+
+impl Stored {
+    fn encode(&self) -> (Format, Vec<u8>) {
+        let payload = encode(&self.identity, &self.ages);
+        if self.generations.is_empty() {
+            return (FORMAT, payload);
+        }
+        let generations = self.generations.iter().flat_map(|generation| generation.to_le_bytes());
+        (FORMAT_3, self.identity.shards.to_le_bytes().into_iter().chain(generations).chain(payload).collect())
+    }
+
+    fn decode(version: u32, payload: &[u8]) -> Result<Stored, StorageError> {
+        let mut rest = Cursor::new(payload);
+        let count = if version == FORMAT_3.version { rest.u16()? } else { 0 };
+        let generations = (0..count).map(|_| rest.u64()).collect::<Result<_, _>>()?;
+        let (identity, ages) = if version == FORMAT_1.version { decode_1(rest.rest()) } else { decode(rest.rest()) }?;
+        if version == FORMAT_3.version && count != identity.shards {
+            return Err(damaged("it has generations for another number of shards"));
+        }
+        Ok(Stored { identity, ages, generations })
+    }
 }
 
 pub(crate) fn unreadable(error: StateError) -> StorageError {
@@ -497,6 +564,16 @@ mod tests {
         drop(file);
         let found = IdentityFile::open_or_create(disk, None).unwrap();
         assert_eq!((found.identity().lease, found.ages()), (at(90), &ages()));
+    }
+
+    #[test]
+    fn the_generations_of_the_shards_precede_the_payload_of_version_2() {
+        let stored = Stored { identity: identity(), ages: ages(), generations: vec![1, 2, 3, 258] };
+        let (format, payload) = stored.encode();
+        assert_eq!((format.version, &payload[34..]), (3, &encode(&identity(), &ages())[..]));
+        insta::assert_snapshot!(hex(&payload[..34]), @"04000100000000000000020000000000000003000000000000000201000000000000");
+        assert_eq!(Stored::decode(3, &payload).unwrap(), stored);
+        assert!(Stored::decode(3, &[&[0, 0], &payload[34..]].concat()).is_err());
     }
 
     // Promise: P12

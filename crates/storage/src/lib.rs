@@ -43,9 +43,9 @@ pub use messages::{
 pub use messages::{
     BindCluster, CleanUp, Command, CommandEnd, Drain, DropTables, ExtendLease, FindSstables, Flush, FlushReport,
     GetFootprints, GetIdentity, GetLarge, GetNewest, GetTableSizes, IndexSize, Inspect, Inspected, IsDropped,
-    RangePage, ReadRange, RepairRequest, RunCommand, ScrubReport, SealSnapshot, SetDropped, SetSecondaries, Settle,
-    ShardStatistics, SnapshotPart, SnapshotTables, Statistics, Steer, SteerCommand, TableSize, UnsealedRequest,
-    UseNewestFormat, WritesChecked,
+    RangePage, ReadRange, RecordShards, RepairRequest, RunCommand, ScrubReport, SealSnapshot, SetDropped,
+    SetSecondaries, Settle, ShardStatistics, SnapshotPart, SnapshotTables, Statistics, Steer, SteerCommand, TableSize,
+    UnsealedRequest, UseNewestFormat, WritesChecked,
 };
 pub use open::{OpenedStorage, open, open_with_progress, renew_identity};
 pub use progress::{Progress, ProgressReport};

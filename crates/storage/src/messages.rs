@@ -579,6 +579,10 @@ pub struct BindCluster {
     pub reply: Reply<Result<Identity, StorageError>>,
 }
 
+/// As `IdentityFile::record_shards`.
+#[derive(Debug)]
+pub struct RecordShards;
+
 /// Returns the identity on disk.
 #[derive(Debug)]
 pub struct GetIdentity {

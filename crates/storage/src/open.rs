@@ -49,11 +49,12 @@ pub fn open_with_progress(
     let sharding =
         Sharding::new(shards, shard_bits).ok_or_else(|| StorageError::IdentityDamaged { what: "its shards".into() })?;
     // No write is stamped before the first lease is durable.
-    let (engine, replay) =
-        Engine::open(disk.clone(), config, sharding, loss, Used { has_stamped: lease.is_some(), log }, progress)?;
+    let used = Used { has_stamped: lease.is_some(), log, generations: identity.generations() };
+    let (engine, replay) = Engine::open(disk.clone(), config, sharding, loss, used, progress)?;
     identity.watch_log(engine.commit_log.extent());
+    identity.watch_shards(engine.shards.iter().map(|shard| shard.shared_generation()).collect());
     if loss == Loss::Accept {
-        // Segments that the log lost are not missed again.
+        // Segments that the log lost, and generations that a shard lost, are not missed again.
         match identity.note_log() {
             Ok(()) | Err(StorageError::DiskFull { .. }) => {}
             Err(error) => return Err(error),

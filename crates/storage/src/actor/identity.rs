@@ -2,7 +2,7 @@
 //! to its cluster.
 
 use crate::{
-    BindCluster, ExtendLease, GetIdentity, Identity, IdentityFile, SealSnapshot, StorageError, limits,
+    BindCluster, ExtendLease, GetIdentity, Identity, IdentityFile, RecordShards, SealSnapshot, StorageError, limits,
     open::renew_identity, snapshot,
 };
 use actix::{Actor, AsyncContext, Handler, Message};
@@ -24,6 +24,10 @@ impl Message for ExtendLease {
 }
 
 impl Message for BindCluster {
+    type Result = ();
+}
+
+impl Message for RecordShards {
     type Result = ();
 }
 
@@ -103,6 +107,14 @@ impl Handler<BindCluster> for IdentityActor {
     fn handle(&mut self, BindCluster { cluster, reply }: BindCluster, ctx: &mut Self::Context) {
         let bound = self.file.bind_cluster(cluster).inspect_err(|error| self.report(error, ctx));
         reply.send(bound.map(|()| self.file.identity()));
+    }
+}
+
+impl Handler<RecordShards> for IdentityActor {
+    type Result = ();
+
+    fn handle(&mut self, RecordShards: RecordShards, _ctx: &mut Self::Context) {
+        self.file.record_shards();
     }
 }
 

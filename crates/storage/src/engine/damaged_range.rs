@@ -10,7 +10,7 @@ use super::{
     sstable::{FileId, SstableError, TokenSpan},
 };
 use crate::StorageError;
-use kula_types::{Cursor, TableId, Timestamp, Token, Truncated};
+use kula_types::{Cursor, Horizon, TableId, Timestamp, Token, Truncated};
 
 /// The tokens of a block that is lost. This node's data for them is unknown, not absent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,6 +44,11 @@ impl DamagedRange {
     pub fn of(table: TableId, highest: Option<Timestamp>, error: &SstableError) -> Option<Self> {
         let SstableError::Damaged { tokens, .. } = error else { return None };
         Some(DamagedRange { block: BlockId::of(error)?, table, tokens: *tokens, highest })
+    }
+
+    /// A horizon that has all data of the lost block below it; None if the old files do not tell.
+    pub fn ceiling(&self, disk: &dyn kula_disk::Disk, shard: u16) -> Option<Horizon> {
+        super::sstable::ceiling_of_set_aside(disk, &super::layout::shard_dir(shard), self.block.file)
     }
 
     /// The answer to a read of these tokens.

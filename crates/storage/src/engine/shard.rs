@@ -55,7 +55,10 @@ use std::{
     cell::RefCell,
     collections::{BTreeMap, BTreeSet},
     mem,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
 };
 
 /// Memory bounds of a shard, in bytes.
@@ -110,6 +113,8 @@ pub struct Shard {
     /// Size at which the active memtable is flushed even if there is memory left: a small disk needs small SSTables.
     flush_at_most: usize,
     manifest: LiveManifest,
+    /// The generation of `manifest`, for the identity file.
+    shared_generation: Arc<AtomicU64>,
     writer: ManifestWriter,
     owned: OwnedTokens,
     trees: HashTrees,
@@ -169,6 +174,7 @@ impl Shard {
             merge_space: MergeSpaceShare::new(shared.merge_space),
             flush_at_most: usize::MAX,
             writer: ManifestWriter::new(&manifest),
+            shared_generation: Arc::new(manifest.generation.into()),
             manifest,
             owned: OwnedTokens::default(),
             trees: HashTrees::default(),
@@ -484,7 +490,7 @@ impl Shard {
         assert!(self.frozen.is_some(), "one flush at a time");
         self.frozen = None;
         self.indexes.frozen = Arc::default();
-        self.manifest.apply(&edit);
+        self.apply_to_manifest(&edit);
         for sstable in tables {
             let sstable = Arc::new(sstable.with_cache(&self.cache));
             self.change_sstables(sstable.meta().table, |sstables| sstables.push(sstable));
@@ -612,6 +618,17 @@ impl Shard {
         &self.manifest.damaged
     }
 
+    /// The edit must be durable, because a start refuses a shard that is behind the identity file.
+    fn apply_to_manifest(&mut self, edit: &super::manifest_log::ManifestEdit) {
+        self.manifest.apply(edit);
+        self.shared_generation.store(self.manifest.generation, Relaxed);
+    }
+
+    /// A value that follows `generation`.
+    pub(crate) fn shared_generation(&self) -> Arc<AtomicU64> {
+        self.shared_generation.clone()
+    }
+
     /// Highest generation of an SSTable whose data is all here by now. A later SSTable gets a higher one.
     pub fn generation(&self) -> u64 {
         self.manifest.generation
@@ -665,7 +682,7 @@ impl Shard {
         let removed = BTreeSet::from_iter(&edit.removed);
         let changed = removed.iter().filter_map(|file| self.manifest.get(**file)).chain(&edit.put);
         let changed: BTreeSet<TableId> = changed.map(|meta| meta.table).collect();
-        self.manifest.apply(&edit);
+        self.apply_to_manifest(&edit);
         let added = added.into_iter().chain(also_added).map(|sstable| Arc::new(sstable.with_cache(&self.cache)));
         let (mut added, mut gone) = (Vec::from_iter(added), Vec::new());
         for table in changed {

@@ -50,11 +50,13 @@ pub struct Engine {
 
 /// Facts about the directory's past, from its identity file.
 #[derive(Clone, Copy, Debug)]
-pub struct Used {
+pub struct Used<'a> {
     /// Whether this node's clock has ever given timestamps to writes.
     pub has_stamped: bool,
     /// The extent of its commit log.
     pub log: LogExtent,
+    /// The generation that each shard's manifest has reached; empty before cluster format 8.
+    pub generations: &'a [u64],
 }
 
 /// Findings of a start.
@@ -107,7 +109,7 @@ impl Engine {
         config: &StorageConfig,
         sharding: Sharding,
         loss: Loss,
-        used: Used,
+        used: Used<'_>,
         progress: &Progress,
     ) -> Result<(Self, ReplayReport), StorageError> {
         let shard_count = u64::from(sharding.shards());
@@ -135,6 +137,13 @@ impl Engine {
         let start = ShardStart { disk: &*disk, shard: 0, compression: config.compression, loss, has_log: !is_new };
         let shared = Shared { cache: &cache, pool: &pool, merge_space: &merge_space };
         let (shards, tables) = open_shards(start, sharding.shards(), budget, shared)?;
+        // The replay flushes, which would raise the generations.
+        let went_back = shards.iter().zip(used.generations).find(|(shard, stored)| shard.generation() < **stored);
+        if let (Some((shard, &stored)), Loss::Refuse) = (went_back, loss) {
+            let folder = layout::shard_dir(shard.index()).into();
+            return Err(StorageError::ShardWentBack { folder, found: shard.generation(), stored });
+        }
+        let has_all_sstables = had_manifests && tables.is_empty() && went_back.is_none();
         let flushed: Vec<Position> = shards.iter().map(Shard::flushed).collect();
         // A shard with SSTables but without a flushed position has lost its manifest. The write may then be in the
         // SSTables.
@@ -185,7 +194,7 @@ impl Engine {
         let are_records = damage.len() as u64 == damage_count
             && damage.iter().all(|it| it.kind == kula_disk::log::DamageKind::Records);
         let damage_count = damage_count + unreadable;
-        let has_lost_only_records = had_manifests && tables.is_empty() && damage_count > 0 && are_records && !is_cut;
+        let has_lost_only_records = has_all_sstables && damage_count > 0 && are_records && !is_cut;
         if damage_count > 0 || is_cut {
             engine.leave_damage_behind()?;
         } else if engine.commit_log.is_full() {

@@ -223,7 +223,7 @@ pub(super) fn set_aside(disk: &dyn Disk, directory: &str, file: FileId) -> Resul
     for name in disk.list(directory)? {
         if Component::parse_file_name(&name).is_some_and(|(of, _)| of == file) {
             let name = format!("{directory}/{name}");
-            disk.rename(&name, &format!("{name}.unreadable"))?;
+            disk.rename(&name, &format!("{name}{}", sstable::SET_ASIDE))?;
         }
     }
     disk.sync_dir(directory)
@@ -232,7 +232,7 @@ pub(super) fn set_aside(disk: &dyn Disk, directory: &str, file: FileId) -> Resul
 /// Deletes the files that `set_aside` renamed. A file that remains only takes space.
 pub(super) fn remove_set_aside(disk: &dyn Disk, directory: &str, file: FileId) {
     for component in Component::ALL {
-        drop(disk.unlink(&format!("{}.unreadable", component.file_name(directory, file))));
+        drop(disk.unlink(&(component.file_name(directory, file) + sstable::SET_ASIDE)));
     }
 }
 

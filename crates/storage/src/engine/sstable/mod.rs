@@ -70,6 +70,7 @@ pub use statistics::{
     ClusteringSpan, ComponentDigest, Contents, Format, LogSpan, PartitionSizes, SstableMeta, Statistics, TimestampSpan,
 };
 pub(super) use stored::ClosedComponents;
+pub(super) use unlisted::{SET_ASIDE, ceiling_of_set_aside};
 pub use unlisted::{Unlisted, unlisted};
 pub use verify::{FileCheck, probe};
 pub use writer::{SstableWriter, WriteOptions, remove};

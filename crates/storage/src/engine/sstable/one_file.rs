@@ -18,6 +18,8 @@ pub struct ComponentFiles<'a> {
     disk: &'a dyn Disk,
     prefix: &'a str,
     id: FileId,
+    /// The end of each file's name, after the component's.
+    suffix: &'static str,
     /// The file that has all components; None if each has its own.
     one_file: Option<OneFile>,
 }
@@ -33,16 +35,28 @@ struct Part {
 impl<'a> ComponentFiles<'a> {
     /// Missing or damaged files are no error here. `open` reports them as not found.
     pub fn find(disk: &'a dyn Disk, prefix: &'a str, id: FileId) -> Result<Self, DiskError> {
-        let one_file = match disk.open(&Component::Statistics.file_name(prefix, id), Access::Read) {
-            Err(error) if error.is_not_found() => open_one_file(disk, prefix, id),
+        Self::find_with(disk, prefix, id, "")
+    }
+
+    pub(super) fn find_with(
+        disk: &'a dyn Disk,
+        prefix: &'a str,
+        id: FileId,
+        suffix: &'static str,
+    ) -> Result<Self, DiskError> {
+        let files = Self { disk, prefix, id, suffix, one_file: None };
+        let one_file = match disk.open(&files.name(Component::Statistics), Access::Read) {
+            Err(error) if error.is_not_found() => open_one_file(disk, &files.name(Component::Data), id),
             opened => opened.map(|_| None),
         };
         match one_file {
-            Err(error) if error.is_not_found() || error.is_unreadable() => {
-                Ok(Self { disk, prefix, id, one_file: None })
-            }
-            one_file => Ok(Self { disk, prefix, id, one_file: one_file? }),
+            Err(error) if error.is_not_found() || error.is_unreadable() => Ok(files),
+            one_file => Ok(Self { one_file: one_file?, ..files }),
         }
+    }
+
+    fn name(&self, component: Component) -> String {
+        component.file_name(self.prefix, self.id) + self.suffix
     }
 
     pub fn is_one_file(&self) -> bool {
@@ -54,7 +68,7 @@ impl<'a> ComponentFiles<'a> {
         match component {
             Component::Data | Component::Index => self.open_pooled(component),
             _ if self.is_one_file() => self.open_pooled(component),
-            _ => self.disk.open(&component.file_name(self.prefix, self.id), Access::Read),
+            _ => self.disk.open(&self.name(component), Access::Read),
         }
     }
 
@@ -64,12 +78,12 @@ impl<'a> ComponentFiles<'a> {
         if let Some(((file, lengths), at)) = self.one_file.as_ref().zip(at) {
             return Ok(Box::new(Part { file: file.clone(), start: sum(&lengths[..at]), bytes: lengths[at].into() }));
         }
-        self.disk.open_pooled(&component.file_name(self.prefix, self.id))
+        self.disk.open_pooled(&self.name(component))
     }
 }
 
-fn open_one_file(disk: &dyn Disk, prefix: &str, id: FileId) -> Result<Option<OneFile>, DiskError> {
-    let file = disk.open_pooled(&Component::Data.file_name(prefix, id))?;
+fn open_one_file(disk: &dyn Disk, name: &str, id: FileId) -> Result<Option<OneFile>, DiskError> {
+    let file = disk.open_pooled(name)?;
     let Some(end) = file.len()?.checked_sub(TRAILER_BYTES as u64) else { return Ok(None) };
     let mut stored = [0; TRAILER_BYTES];
     file.read_exact_at(&mut stored, end)?;

@@ -12,6 +12,10 @@ use super::{
 use bytes::Bytes;
 use crc32c::crc32c;
 use kula_disk::Disk;
+use kula_types::Horizon;
+
+/// The end of the names of files that are set aside.
+pub const SET_ASIDE: &str = ".unreadable";
 
 /// A table that no manifest lists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,6 +64,17 @@ pub fn unlisted(disk: &dyn Disk, prefix: &str, file: FileId) -> Result<Unlisted,
     Ok(found)
 }
 
+/// The lowest horizon that has all data of an SSTable below it, read from its files that were set aside. None if they do not tell.
+pub fn ceiling_of_set_aside(disk: &dyn Disk, prefix: &str, file: FileId) -> Option<Horizon> {
+    let opened = ComponentFiles::find_with(disk, prefix, file, SET_ASIDE).ok()?.open(Component::Statistics).ok()?;
+    let mut bytes = vec![0; usize::try_from(opened.len().ok()?.min(STATISTICS_BYTES_MAX)).ok()?];
+    opened.read_exact_at(&mut bytes, 0).ok()?;
+    let (generation, FileHeader::Ours { version }) = header_of(&bytes, file, Component::Statistics)? else {
+        return None;
+    };
+    statistics_of(bytes, file, generation, version)?.contents()?.ceiling
+}
+
 /// The generation in a file's header and what else it says, if the header is valid.
 fn header_of(bytes: &[u8], file: FileId, component: Component) -> Option<(u64, FileHeader)> {
     let header = bytes.get(..FILE_HEADER_BYTES)?;
@@ -68,12 +83,15 @@ fn header_of(bytes: &[u8], file: FileId, component: Component) -> Option<(u64, F
     Some((generation, header))
 }
 
-fn meta_of(statistics_file: Vec<u8>, file: FileId, generation: u64, version: u16) -> Option<SstableMeta> {
-    let (statistics_bytes, statistics_crc) = (statistics_file.len() as u64, crc32c(&statistics_file));
+fn statistics_of(statistics_file: Vec<u8>, file: FileId, generation: u64, version: u16) -> Option<Statistics> {
     let seed = Seed::new(file, generation, Component::Statistics);
     let frames = Bytes::from(statistics_file).slice(FILE_HEADER_BYTES..);
-    let plain = open_run(&seed, FILE_HEADER_BYTES as u64, frames).ok()?;
-    let statistics = Statistics::decode(version, &plain).ok()?;
+    Statistics::decode(version, &open_run(&seed, FILE_HEADER_BYTES as u64, frames).ok()?).ok()
+}
+
+fn meta_of(statistics_file: Vec<u8>, file: FileId, generation: u64, version: u16) -> Option<SstableMeta> {
+    let (statistics_bytes, statistics_crc) = (statistics_file.len() as u64, crc32c(&statistics_file));
+    let statistics = statistics_of(statistics_file, file, generation, version)?;
     Some(SstableMeta {
         file,
         generation,
