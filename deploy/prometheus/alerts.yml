@@ -129,7 +129,7 @@ groups:
               unless ignoring (kula_backups) kula_log_events_total offset 15m
               unless ignoring (kula_backups, kula_cluster) kula_log_events_total{kula_cluster=""} offset 15m)
       - alert: KulaCriticalEvent
-        expr: kula:log_events:recent{event=~"cut_off|refused_by_cluster|hints_not_kept|lease_ran_out|log_full|audit_failed|flush_waits|escalated|loss_accepted|roles_nearly_full|roles_not_stored|settings_not_stored|table_damaged|table_cut"}
+        expr: kula:log_events:recent{event=~"cut_off|refused_by_cluster|hints_not_kept|lease_ran_out|log_full|audit_failed|flush_waits|escalated|loss_accepted|seal_voided|roles_nearly_full|roles_not_stored|settings_not_stored|table_damaged|table_cut"}
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has logged {{ $labels.event }}"

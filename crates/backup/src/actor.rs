@@ -3,7 +3,7 @@
 //! A job blocks on the disk and on the store, so it has a thread of its own. It is cancelled when this actor ends.
 
 use crate::{
-    AnyOrder, BackupError, Backups, Node,
+    AnyOrder, BackupError, Backups, JobKind, Node,
     archive::{Gauges, remove_scratch},
     background::unblocked,
     dropped::{self, Kept, Serve},
@@ -11,6 +11,7 @@ use crate::{
     limits,
     newest::NewestBackup,
     table::reservation::{Hold, Reserved},
+    unfinished::{self, Target, Watch},
 };
 use actix::prelude::{Actor, ActorFutureExt, AsyncContext, Handler, SpawnHandle, WrapFuture};
 use futures::lock::Mutex;
@@ -20,6 +21,8 @@ use kula_actor::{
 };
 use kula_clock::{Clock, Entropy};
 use kula_operator::{Steer, TaskOutcome};
+use kula_repair::SetRestoring;
+use kula_replica::Restoring;
 use kula_storage::StorageConfig;
 use kula_transport::{Inbound, InboundBatch};
 use kula_wire::{
@@ -68,11 +71,16 @@ pub(crate) struct BackupActor {
     settling: Option<SpawnHandle>,
     /// Wakes that task.
     member_asked: Arc<Notify>,
+    watch: Watch,
+    /// The task that asks the members about this node's unfinished restores.
+    surveying: Option<SpawnHandle>,
 }
 
 struct Running {
     task: TaskId,
     pacer: Pacer,
+    /// The data that the job restores; None for any other job.
+    target: Option<Target>,
 }
 
 #[derive(Message)]
@@ -109,6 +117,7 @@ pub fn spawn(parts: Spawn) -> (Backups, [ChildSpec; 2]) {
     let (node, thread) = (parts.node.clone(), parts.thread.clone());
     let (job_lock, roles, gauges) = (Arc::new(Mutex::new(())), parts.roles.clone(), Gauges::new(&node));
     let (own_gauges, newest_seconds) = (gauges.clone(), newest.0.clone());
+    node.replicas.restoring().store(Arc::new(unfinished::at_start(&*node.disk)));
     let factory = move || BackupActor {
         parts: parts.clone(),
         kept: own_kept.clone(),
@@ -121,6 +130,8 @@ pub fn spawn(parts: Spawn) -> (Backups, [ChildSpec; 2]) {
         report: None,
         settling: None,
         member_asked: Arc::default(),
+        watch: Watch::new(Restoring::clone(&parts.node.replicas.restoring().load()), parts.node.clock.mono()),
+        surveying: None,
     };
     let mailbox = MailboxConfig { cap: limits::MAILBOX };
     let (actor, spec) = child(&node.registry, "backup", mailbox, OnPanic::Restart, thread, factory);
@@ -139,7 +150,13 @@ impl BackupActor {
         }
         self.reserved.change(Hold { task, is_held: false }, self.parts.node.clock.mono())?;
         let (parts, pacer) = (self.parts.clone(), Pacer::new(self.parts.node.clock.clone(), self.pacer().clone()));
-        (self.latest, self.running) = (Some(task), Some(Running { task, pacer: pacer.clone() }));
+        let is_of_cluster = matches!(order, AnyOrder::Whole(_)) && kind == JobKind::Restore;
+        let target = order.target().map(Target::Table).or(is_of_cluster.then_some(Target::Cluster));
+        (self.latest, self.running) = (Some(task), Some(Running { task, pacer: pacer.clone(), target }));
+        if let Some(target) = target {
+            let restoring = self.watch.begin(target);
+            self.tell_repair(restoring);
+        }
         self.report = None;
         let table = order.target().and_then(|id| parts.node.schema.load().table(id).cloned());
         let target = table.map(|table| format!("{}.{}", table.keyspace, table.name)).unwrap_or_default();
@@ -156,6 +173,7 @@ impl BackupActor {
         ctx.spawn(end.into_actor(self).map(move |end, actor, ctx| {
             actor.running = None;
             actor.settle_restore(ctx);
+            actor.survey_restores(ctx);
             let note = end.unwrap_or_else(|lost| Err(lost.into())).and_then(|Done { note, report }| {
                 actor.report = report.as_ref().map(serde_json::to_vec).transpose()?.map(|json| Blob(json.into()));
                 Ok(note)
@@ -171,6 +189,35 @@ impl BackupActor {
         let settling =
             ctx.spawn(async move { job::restore::settle(&node, &job_lock, &member_asked).await }.into_actor(self));
         self.settling.replace(settling).into_iter().for_each(|earlier| _ = ctx.cancel_future(earlier));
+    }
+
+    /// Lets the replica know which restores it has not finished. Answers that are still awaited may be from before a job's end.
+    fn survey_restores(&mut self, ctx: &mut KulaContext<Self>) {
+        let node = self.parts.node.clone();
+        let judged = async move { unfinished::survey(&node).await }.into_actor(self).map(|survey, actor, _| {
+            actor.surveying = None;
+            let (running, now) = (actor.running.as_ref().and_then(|it| it.target), actor.parts.node.clock.mono());
+            // The members of a restore that is about to begin record it one after the other.
+            if !actor.reserved.is_held(now) {
+                let restoring = actor.watch.judge(survey, running, now);
+                actor.tell_repair(restoring);
+            }
+        });
+        self.surveying.replace(ctx.spawn(judged)).into_iter().for_each(|earlier| _ = ctx.cancel_future(earlier));
+    }
+
+    fn tick(&mut self, ctx: &mut KulaContext<Self>) {
+        let schema = self.parts.node.schema.load();
+        self.gauges.follow(&schema);
+        let has_unfinished = || schema.tables().any(|table| table.restores().any(|(_, it)| !it.is_finished));
+        if self.surveying.is_none() && (!self.watch.is_idle() || has_unfinished()) {
+            self.survey_restores(ctx);
+        }
+    }
+
+    fn tell_repair(&self, restoring: Restoring) {
+        // Past the mailbox's bound, because there is one in a second. Fails only while the node stops.
+        drop(self.parts.node.repair.actor.tell_forced(SetRestoring(restoring)));
     }
 
     fn reserve(&mut self, hold: Hold) -> Result<(), Busy> {
@@ -245,7 +292,8 @@ impl Actor for BackupActor {
     fn started(&mut self, ctx: &mut Self::Context) {
         self.settle_restore(ctx);
         ctx.run_later(limits::SNAPSHOT_KEPT, Self::remove_stale_snapshot);
-        ctx.run_interval(limits::AUTO_SNAPSHOT_TICK, |actor, _| actor.gauges.follow(&actor.parts.node.schema.load()));
+        self.survey_restores(ctx);
+        ctx.run_interval(limits::AUTO_SNAPSHOT_TICK, Self::tick);
         let (disk, job_lock) = (self.parts.node.disk.clone(), Arc::clone(&self.job_lock));
         self.parts.job_thread.spawn(move || async move {
             let _held = job_lock.lock().await;

@@ -42,6 +42,7 @@ mod survivor;
 mod table;
 #[cfg(test)]
 mod tests;
+mod unfinished;
 pub mod words;
 
 pub use actor::{Spawn, spawn};

@@ -150,8 +150,8 @@ impl World {
 
     fn serve(&mut self, Sent { to, fence, op, .. }: Sent) -> Result<Response, ReplicaError> {
         let ((owner, schema), mut effects) = (&mut self.owners[index(to)], replica::Effects::default());
-        let (schema_state, guests) = (SchemaState::Confirmed, &Default::default());
-        let view = replica::View { now: Mono::default(), ring: &self.ring, schema, schema_state, guests };
+        let (schema_state, guests, restoring) = (SchemaState::Confirmed, &Default::default(), &Default::default());
+        let view = replica::View { now: Mono::default(), ring: &self.ring, schema, schema_state, guests, restoring };
         let requests = vec![ReplicaRequest::new(fence, Mono::from_millis(1), copy(&op), Reply::ignored())];
         replica::Machine::new("replica/0".into(), 0, Arc::new(|_| 0)).step(
             view,

@@ -17,6 +17,8 @@ list! {
         AdditionFollowsTruncate,
         /// A table is restored only while all members are up.
         RestoreNeedsAllMembers,
+        /// A healing deletes a sealed value on the word of one source, although another one has it.
+        OneSourceProvesDelete,
         /// Drivers get pages that end before they are full, and may be empty.
         DriversGetShortPages,
         /// A node that reaches less than half of the members truncates and drops.

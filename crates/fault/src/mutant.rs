@@ -127,6 +127,12 @@ list! {
         IncompleteServed,
         /// A comparison fetches what this node lacks, and never sends what the other one lacks.
         RepairOneWay,
+        /// Seal: a healing deletes a sealed value on the word of one source, although another one has it.
+        OneSourceProvesDelete,
+        /// Seal: a copy of sealed data from one source is compared with no other owner.
+        CopyNotCompared,
+        /// A replica whose restore has not finished is a source.
+        UnfinishedRestoreIsSource,
         /// Seal: a round seals although the owners have not compared their data.
         SealWithoutComparison,
         /// Seal: a round seals as soon as it is opened, as a purge by age does.

@@ -11,7 +11,7 @@ use std::{
 };
 
 /// `deploy/prometheus/alerts.yml` has a rule for each.
-const EVENTS: [&str; 43] = [
+const EVENTS: [&str; 44] = [
     "accept_failed",
     "actor_failed",
     "anti_entropy_repaired",
@@ -47,6 +47,7 @@ const EVENTS: [&str; 43] = [
     "roles_nearly_full",
     "roles_not_stored",
     "scrubbed",
+    "seal_voided",
     "settings_not_stored",
     "state_mended",
     "table_cut",

@@ -1,7 +1,8 @@
 //! The shell of anti-entropy: a timer, peers and operators → machine → peers, shards and replicas.
 
 use crate::{
-    CompareError, EndRound, GetHolds, Heal, MarkIncomplete, RepairConfig, RunRepair, SteerRepair, incomplete, limits,
+    CompareError, EndRound, GetHolds, Heal, MarkIncomplete, RepairConfig, RunRepair, SetRestoring, SteerRepair,
+    incomplete, limits,
     machine::{Effect, Event, Init, Machine, Note, View},
     metrics::Metrics,
     progress, seal,
@@ -18,7 +19,7 @@ use kula_handoff::{Handoff, HintCounts};
 use kula_replica::Replicas;
 use kula_ring::{RingChanged, RingHandle};
 use kula_storage::{StorageHandles, engine::Incomplete};
-use kula_streaming::{CleanUpExactly, StreamingActor};
+use kula_streaming::{CleanUpExactly, StreamingActor, sstables::CompareCopy};
 use kula_transport::{InboundBatch, LinkState, Peers};
 use kula_types::{NodeId, TableId, span::millis};
 use kula_wire::{
@@ -98,7 +99,7 @@ pub fn spawn(parts: Spawn, thread: ActorThread, registry: &Registry) -> (Repair,
     let (me, ring) = (parts.peers.me().node, parts.ring.load());
     parts.replicas.set_schema_state(seal::schema_state_at_start(me, &ring, &parts.incomplete));
     let (incomplete, published) = (Snapshot::new(parts.incomplete.clone()), Snapshot::new(Arc::default()));
-    let (peers, shown) = (parts.peers.clone(), published.clone());
+    let (peers, movers, shown) = (parts.peers.clone(), parts.movers.clone(), published.clone());
     let now = parts.clock.mono();
     let rounds = Snapshot::new(Arc::new(Rounds { interval_ms: parts.config.seal_every.map(millis), blocked: None }));
     let shown_rounds = rounds.clone();
@@ -117,6 +118,7 @@ pub fn spawn(parts: Spawn, thread: ActorThread, registry: &Registry) -> (Repair,
         parts: parts.clone(),
     });
     peers.register(Service::Repair, Subscriber::from(&actor));
+    movers.compare_by(Subscriber::from(&actor));
     (Repair { actor, incomplete: shown, rounds: shown_rounds }, child)
 }
 
@@ -145,8 +147,9 @@ impl RepairActor {
                 now,
             };
             // Past the mailbox's bound: the machine wakes once until it gets the event. Fails only while the node stops.
-            let mut machine =
-                Machine::new(init, move || drop(handle.tell_forced(Woken))).resuming(start.unwrap_or_default());
+            let mut machine = Machine::new(init, move || drop(handle.tell_forced(Woken)))
+                .resuming(start.unwrap_or_default())
+                .with_restoring(parts.replicas.restoring().load());
             machine.pace_by(parts.registry.pacer().clone());
             machine.set_cores(parts.cores);
             if parts.has_lost_only_records {
@@ -166,6 +169,9 @@ impl RepairActor {
         let mut effects = Vec::new();
         machine.step(view, event, &mut effects);
         parts.replicas.set_schema_state(machine.schema_state());
+        if !Arc::ptr_eq(&parts.replicas.restoring().load(), &machine.restoring()) {
+            parts.replicas.restoring().store(machine.restoring());
+        }
         effects.into_iter().for_each(|effect| self.carry_out(effect, ctx));
     }
 
@@ -181,6 +187,7 @@ impl RepairActor {
             Effect::ListSstables { shard, reply } => {
                 drop(parts.storage.shards[usize::from(shard)].tell_forced(kula_storage::MoveRequest::List { reply }));
             }
+            Effect::FindCeiling { shard, range, reply } => reply.send(range.ceiling(&*parts.disk, shard)),
             Effect::Copy { piece, control, reply } => parts.movers.copy(piece, control, reply),
             Effect::Apply { shard, requests } => parts.replicas.submit(usize::from(shard), requests),
             Effect::Wake { after, reply } => drop(ctx.run_later(after, |_, _| reply.send(()))),
@@ -257,6 +264,15 @@ impl RepairActor {
                     "spans" => tokens.spans().len());
             }
             Note::Whole { .. } => {}
+            Note::Voided { table, short } => {
+                let names = Vec::from_iter(short.into_iter().map(|owner| self.parts.ring.peek().name_of(owner)));
+                slog::warn!(log, "a replica lacks sealed rows that another one has; all data of the table is compared again";
+                    "event" => "seal_voided", "table" => self.name_of(table), "peer" => names.join(" "));
+            }
+            Note::Restored { table } => {
+                slog::info!(log, "another replica has sent the rows of a restore that stopped here";
+                    "event" => "restore_repaired", "table" => self.name_of(table));
+            }
             Note::Read { unsealed_bytes, recent_bytes, other_bytes } => {
                 self.metrics.unsealed_read_bytes.inc_by(unsealed_bytes + recent_bytes);
                 self.metrics.other_read_bytes.inc_by(other_bytes);
@@ -281,6 +297,10 @@ impl RepairActor {
             }
             Note::Trees { leaves } => drop(self.metrics.leaves.set(i64::try_from(leaves).unwrap_or(i64::MAX))),
         }
+    }
+
+    fn name_of(&self, table: TableId) -> String {
+        self.parts.registry.table_name(table).unwrap_or_else(|| table.to_string())
     }
 
     fn tick(&mut self, ctx: &mut KulaContext<Self>) {
@@ -367,6 +387,22 @@ impl Handler<GetHolds> for RepairActor {
 
     fn handle(&mut self, get: GetHolds, ctx: &mut Self::Context) {
         self.run(Event::GetHolds(get), ctx);
+    }
+}
+
+impl Handler<CompareCopy> for RepairActor {
+    type Result = ();
+
+    fn handle(&mut self, compare: CompareCopy, ctx: &mut Self::Context) {
+        self.run(Event::CompareCopy(compare), ctx);
+    }
+}
+
+impl Handler<SetRestoring> for RepairActor {
+    type Result = ();
+
+    fn handle(&mut self, SetRestoring(restoring): SetRestoring, ctx: &mut Self::Context) {
+        self.run(Event::Restoring(restoring), ctx);
     }
 }
 

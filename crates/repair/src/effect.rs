@@ -7,7 +7,7 @@ use kula_catalog::Submit;
 use kula_replica::ReplicaRequest;
 use kula_storage::{
     ClosedRequest, RepairRequest,
-    engine::{Incomplete, TokenSet, sstable::SstableMeta},
+    engine::{DamagedRange, Incomplete, TokenSet, sstable::SstableMeta},
 };
 use kula_streaming::sstables::{Control, Copied, Failure, Piece};
 use kula_transport::TransportError;
@@ -39,6 +39,12 @@ pub enum Effect {
     ListSstables {
         shard: u16,
         reply: Reply<Vec<SstableMeta>>,
+    },
+    /// A call of `DamagedRange::ceiling`.
+    FindCeiling {
+        shard: u16,
+        range: DamagedRange,
+        reply: Reply<Option<Horizon>>,
     },
     /// Run a piece on a mover.
     Copy {
@@ -126,6 +132,15 @@ pub enum Note {
         table: TableId,
         tokens: TokenSet,
         is_given_up: bool,
+    },
+    /// These owners lacked sealed values of the table that another owner has, so the seal of their ranges is void.
+    Voided {
+        table: TableId,
+        short: BTreeSet<NodeId>,
+    },
+    /// This replica was behind in the restore of a table, and now has all rows of a whole owner.
+    Restored {
+        table: TableId,
     },
     Trees {
         leaves: usize,

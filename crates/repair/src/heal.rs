@@ -6,12 +6,12 @@
 use crate::{
     CompareError, HealError, Healed,
     effect::{Effect, Note},
-    exchange::{Direction, Exchange, Lanes},
     heal_sstables::Copying,
     limits,
-    local::Data,
     node::Node,
     owners::{self, meets_every_majority},
+    pull::{self, Enough, Sources},
+    seal, void,
 };
 use futures::{StreamExt, future::join_all};
 use kula_actor::Reply;
@@ -324,11 +324,12 @@ async fn heal_table(node: &Node, table: &Table, copying: &Copying, is_last: bool
     // Blocks that are isolated later may have held rows that the comparisons below have counted as present.
     let damaged = node.damaged.borrow().clone();
     // A range that this node owns again later is streamed to it anew. ADR 0024 covers its old data.
-    let mut whole = wanted.without(&owners::owned(&ring, table, node.me));
-    set_whole(node, table.id, &whole, false);
+    let not_owned = wanted.without(&owners::owned(&ring, table, node.me));
+    set_whole(node, table.id, &not_owned, false);
     if !is_last && is_restoring(table) {
         return Err(Obstacle::Restoring);
     }
+    let mut healing = Healing { node, table, is_last, whole: not_owned, short: BTreeSet::new() };
     let mut outcome = Ok(());
     // The scopes must be those of the ring that names the owners.
     let split = |(owners, owned): (_, TokenSet)| {
@@ -336,15 +337,6 @@ async fn heal_table(node: &Node, table: &Table, copying: &Copying, is_last: bool
     };
     for (parts, owners, owned) in Vec::from_iter(owners::by_owners(&ring, table, node.me).into_iter().map(split)) {
         for (scope, mut tokens) in parts {
-            let mut take = |pulled: &TokenSet| {
-                // A pull from before the end of a restore says nothing about its rows.
-                if !is_last && node.schema().table(table.id).is_some_and(|now| !attempts(now).eq(attempts(table))) {
-                    return Err(Obstacle::Restoring);
-                }
-                set_whole(node, table.id, pulled, false);
-                whole = whole.union(pulled);
-                Ok(())
-            };
             let sources = Sources::of(node, &ring, &owners);
             let mut failure = None;
             if let Some(source) = sources.enough().first()
@@ -352,29 +344,42 @@ async fn heal_table(node: &Node, table: &Table, copying: &Copying, is_last: bool
             {
                 failure = Some(Obstacle::Failed(CompareError::Silent));
             }
-            let from = (ring.version, &owners[..], sources.enough());
+            let from = (ring.version, &owners[..], &sources);
             let mut copies = pin!(copying.run(node, (scope, &tokens), from, since));
             while let Some(copied) = copies.next().await {
                 match copied {
                     Ok(copied) => {
-                        take(&copied)?;
+                        healing.take(&copied)?;
                         tokens = tokens.without(&copied);
                     }
                     Err(error) => failure = Some(Obstacle::Failed(error)),
                 }
             }
             let has_stand_in = sources.others.len() > sources.need;
-            let (pulled, obstacle) = match failure {
+            let pulled = match failure {
                 Some(Obstacle::Failed(CompareError::Silent)) if has_stand_in => {
-                    pull_from_owners(node, scope, sources, &tokens, is_last).await
+                    healing.pull(scope, &sources, &tokens).await?
                 }
                 // The next attempt copies again, which costs far less than all those rows would.
-                Some(_) if !is_last => (TokenSet::default(), failure),
-                Some(_) | None => pull_from_owners(node, scope, sources, &tokens, is_last).await,
+                Some(failure) if !is_last => Err(failure),
+                Some(_) | None => healing.pull(scope, &sources, &tokens).await?,
             };
-            take(&pulled)?;
-            outcome = both(outcome, obstacle.map_or(Ok(()), Err));
+            outcome = both(outcome, pulled);
         }
+    }
+    let Healing { whole, short, .. } = healing;
+    if !short.is_empty() {
+        // The tokens that this node has yet to heal keep their seal, without which it could not tell their deleted values.
+        if !void::of_short_owners(node, table.id, short, &wanted.without(&whole)).await {
+            return Err(Obstacle::Failed(CompareError::Storage));
+        }
+        set_whole(node, table.id, &whole, false);
+    }
+    // The other owners are no sources while their restore is unfinished, and they have lost nothing.
+    if outcome == Err(Obstacle::TooFewOwners)
+        && seal::restoring_tables(node).await.is_ok_and(|tables| tables.is_none_or(|it| it.contains(&table.id)))
+    {
+        outcome = Err(Obstacle::Restoring);
     }
     for (shard, ranges) in (0..).zip(damaged) {
         let is_restored = |range: &DamagedRange| range.table == table.id && whole.covers(range.tokens);
@@ -390,125 +395,61 @@ async fn heal_table(node: &Node, table: &Table, copying: &Copying, is_last: bool
     outcome
 }
 
+/// The result of one attempt for one table, so far.
+struct Healing<'a> {
+    node: &'a Node,
+    table: &'a Table,
+    is_last: bool,
+    whole: TokenSet,
+    /// The owners that lack sealed values. Once there is one, no more tokens are published as whole until its seal is void.
+    short: BTreeSet<NodeId>,
+}
+
+impl Healing<'_> {
+    fn take(&mut self, tokens: &TokenSet) -> Result<(), Obstacle> {
+        let (node, table) = (self.node, self.table);
+        // A pull from before the end of a restore says nothing about its rows.
+        if !self.is_last && node.schema().table(table.id).is_some_and(|now| !attempts(now).eq(attempts(table))) {
+            return Err(Obstacle::Restoring);
+        }
+        if self.short.is_empty() {
+            set_whole(node, table.id, tokens, false);
+        }
+        self.whole = self.whole.union(tokens);
+        Ok(())
+    }
+
+    /// Compares tokens with their other owners. The inner error leaves some of them incomplete, and the outer ends the attempt.
+    async fn pull(
+        &mut self,
+        scope: Scope,
+        sources: &Sources,
+        tokens: &TokenSet,
+    ) -> Result<Result<(), Obstacle>, Obstacle> {
+        let sealed = pull::lacking_only_sealed(self.node, scope, tokens).await;
+        let parts = match self.is_last {
+            true => vec![(tokens.clone(), Enough::Last)],
+            false => vec![(tokens.without(&sealed), Enough::Quorum), (sealed, Enough::One)],
+        };
+        let mut outcome = Ok(());
+        for (tokens, enough) in parts.into_iter().filter(|(tokens, _)| !tokens.is_empty()) {
+            let (pulled, obstacle) = pull::from_owners(self.node, scope, sources, &tokens, enough).await;
+            self.short.extend(pulled.short);
+            self.take(&pulled.tokens)?;
+            outcome = both(outcome, obstacle.map_or(Ok(()), Err));
+        }
+        Ok(outcome)
+    }
+}
+
 /// The start of the latest attempt of each restore into a table, and whether it is finished.
 fn attempts(table: &Table) -> impl Iterator<Item = (Timestamp, bool)> {
     table.restores().map(|(_, restore)| (restore.began, restore.is_finished))
 }
 
-/// The other owners of a range, and how many of them must be read.
-struct Sources {
-    /// The owners within reach. The first `near` are of this node's data centre.
-    others: Vec<NodeId>,
-    near: usize,
-    away: Vec<NodeId>,
-    need: usize,
-    near_need: usize,
-}
-
-impl Sources {
-    fn of(node: &Node, ring: &Ring, owners: &[NodeId]) -> Sources {
-        let dc_of = |owner: NodeId| ring.node(owner).map(|node| &node.dc);
-        let is_near = |owner: NodeId| dc_of(owner) == dc_of(node.me);
-        let (mut others, away): (Vec<NodeId>, Vec<NodeId>) = owners
-            .iter()
-            .filter(|owner| **owner != node.me && !ring.is_lost(**owner))
-            .partition(|it| node.reaches(**it));
-        others.sort_by_key(|owner| !is_near(*owner));
-        let need = meets_every_majority(owners.len());
-        // A write at LOCAL_QUORUM may be on no owner of another data centre.
-        let near = owners.iter().filter(|owner| is_near(**owner));
-        let near_need = meets_every_majority(near.clone().count()).min(near.filter(|owner| **owner != node.me).count());
-        Sources { near: others.partition_point(|owner| is_near(*owner)), others, away, need, near_need }
-    }
-
-    /// The fewest owners that suffice if each is whole; none if too few are within reach.
-    fn enough(&self) -> &[NodeId] {
-        self.others.get(..self.need).filter(|_| self.near >= self.near_need).unwrap_or_default()
-    }
-}
-
-/// Pulls these tokens from the other owners. Returns the tokens that enough of them have sent, and why others are missing.
-async fn pull_from_owners(
-    node: &Node,
-    scope: Scope,
-    Sources { others, near, away, need, near_need }: Sources,
-    tokens: &TokenSet,
-    is_last: bool,
-) -> (TokenSet, Option<Obstacle>) {
-    let obstacle = if away.is_empty() { Obstacle::TooFewOwners } else { Obstacle::Away(away) };
-    if others.len() < need && !is_last {
-        return (TokenSet::default(), Some(obstacle));
-    }
-    let (mut all, mut nearby) = (Coverage::new(tokens, need), Coverage::new(tokens, near_need));
-    let (mut whole, mut failure) = (TokenSet::default(), None);
-    for (at, peer) in others.into_iter().enumerate() {
-        let asked = tokens.without(&whole);
-        let exchange = Exchange::new(node, peer, scope, Direction::Pull, &asked);
-        let has_sealed_data = has_sealed_data(node, scope, &asked);
-        let mut exchange =
-            Lanes::new(if has_sealed_data { exchange.of_data(Data::Recent { since: None }) } else { exchange });
-        let mut broke_off = None;
-        while !exchange.is_done() && broke_off.is_none() {
-            broke_off = exchange.step().await.err();
-        }
-        let pulled = asked.without(&exchange.left()).without(&exchange.findings.skipped);
-        all.add(&pulled);
-        if at < near {
-            nearby.add(&pulled);
-        }
-        whole = all.enough().intersection(nearby.enough());
-        failure =
-            failure.or(broke_off).or(exchange.findings.failure.filter(|failure| *failure != CompareError::Unknown));
-
-        node.note(Note::Pulled { totals: exchange.findings.totals });
-    }
-    // A log that is synced by periods has acknowledged the rows before they are durable, those of an earlier attempt too.
-    if (is_last || !whole.is_empty()) && !flush(node).await {
-        return (TokenSet::default(), Some(Obstacle::Failed(CompareError::Storage)));
-    }
-    let obstacle = (whole != *tokens).then(|| failure.map_or(obstacle, Obstacle::Failed));
-    (whole, obstacle)
-}
-
-/// Whether this node has all sealed data of these incomplete tokens: it has lost only records of its commit log, and a round
-/// ends with a flush. A directory that went back is no such case, because it began with an earlier seal.
-fn has_sealed_data(node: &Node, scope: Scope, tokens: &TokenSet) -> bool {
-    let Some(table) = node.flushed_under.borrow().as_ref().and_then(|schema| schema.table(scope.table).cloned()) else {
-        return false;
-    };
-    let is_same = |span: &TokenSpan| table.seals_over(*span).all(|(_, seal)| seal.agreed() == scope.seal.agreed());
-    let is_damaged =
-        node.damaged.borrow().iter().flatten().any(|it| it.table == table.id && tokens.overlaps(it.tokens));
-    scope.seal.agreed().is_some() && tokens.spans().iter().all(is_same) && !is_damaged
-}
-
 pub async fn flush(node: &Node) -> bool {
     let flush = |shard| node.ask_shard(shard, |reply| RepairRequest::Flush(Flush { reply }));
     join_all((0..node.sharding.shards()).map(flush)).await.iter().all(|flushed| matches!(flushed, Ok(Ok(_))))
-}
-
-/// Counts for each token how many owners have sent it.
-struct Coverage {
-    /// At index k: the tokens that at least k owners have sent.
-    at_least: Vec<TokenSet>,
-}
-
-impl Coverage {
-    fn new(tokens: &TokenSet, need: usize) -> Coverage {
-        let mut at_least = vec![TokenSet::default(); need + 1];
-        at_least[0] = tokens.clone();
-        Coverage { at_least }
-    }
-
-    fn add(&mut self, sent: &TokenSet) {
-        for count in (1..self.at_least.len()).rev() {
-            self.at_least[count] = self.at_least[count].union(&self.at_least[count - 1].intersection(sent));
-        }
-    }
-
-    fn enough(&self) -> &TokenSet {
-        &self.at_least[self.at_least.len() - 1]
-    }
 }
 
 fn set_whole(node: &Node, table: TableId, tokens: &TokenSet, is_given_up: bool) {
@@ -577,7 +518,7 @@ pub fn report(node: &Node, obstacle: Option<&Obstacle>) -> IncompleteRanges {
             format!("they wait for {}", names.join(", "))
         }
         Some(Obstacle::TooFewOwners) => "too few whole owners are left: `kula scrub --accept-loss`".into(),
-        Some(Obstacle::Restoring) => "they wait for the end of a table's restore".into(),
+        Some(Obstacle::Restoring) => "they wait for the end of a restore".into(),
         Some(Obstacle::Failed(failure)) => format!("a comparison with an owner failed: {failure}"),
         Some(Obstacle::Away(_)) | None => "other owners are sending them".into(),
     };

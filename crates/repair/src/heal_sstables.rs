@@ -1,9 +1,16 @@
 //! Heals ranges that have lost most of their data by copying other owners' SSTables, in place of a comparison
 //! (`docs/mechanism/moving-sstables.md`).
 
-use crate::{CompareError, effect::Effect, local::Local, node::Node};
+use crate::{
+    CompareError,
+    effect::Effect,
+    local::Local,
+    node::Node,
+    pull::{self, CopyOf, Sources},
+};
 use futures::{Stream, StreamExt, future::try_join_all, stream};
 use kula_actor::Reply;
+use kula_fault::{Mutant, planted};
 use kula_schema::Table;
 use kula_storage::engine::{IncompleteReads, sstable::SstableMeta};
 use kula_streaming::sstables::{Control, Failure, Piece, SourcedRange, Writes, bytes_within, divide};
@@ -100,9 +107,10 @@ impl Copying {
         &'a self,
         node: &'a Node,
         (scope, tokens): (Scope, &TokenSet),
-        (ring_version, owners, sources): (u64, &[NodeId], &[NodeId]),
+        (ring_version, owners, sources): (u64, &[NodeId], &'a Sources),
         since: Mono,
     ) -> impl Stream<Item = Result<TokenSet, CompareError>> + use<'a> {
+        let (others, sources) = (&sources.others[..], sources.enough());
         let lost = self.lost.borrow().get(owners).and_then(|it| it.get(&scope.table)).cloned().unwrap_or_default();
         let parts = Vec::from_iter(lost.into_iter().flat_map(|(span, bytes)| parts_within(tokens, span, bytes)));
         let rules = node.piece_rules.get().filter(|it| !sources.is_empty() && bytes_of(&parts) >= it.sstables_from);
@@ -118,7 +126,7 @@ impl Copying {
             // The cluster's time is that of the piece's start, which may be hours after `since`.
             let (writes, _running) = (Writes::Before { time: since, wall: node.wall.get() }, self.running.clone());
             let piece = Piece { table: scope.table, ring_version, writes, ranges, whole_bytes_min };
-            heal_by(node, scope, piece, &self.control).await
+            heal_by(node, scope, piece, others, &self.control).await
         };
         stream::iter(pieces).map(heal).buffer_unordered(rules.map_or(1, |rules| rules.threads))
     }
@@ -147,7 +155,13 @@ async fn own_sstables(node: &Node) -> Option<BTreeMap<TableId, Vec<SstableMeta>>
     Some(by_table)
 }
 
-async fn heal_by(node: &Node, scope: Scope, mut piece: Piece, all: &Control) -> Result<TokenSet, CompareError> {
+async fn heal_by(
+    node: &Node,
+    scope: Scope,
+    mut piece: Piece,
+    others: &[NodeId],
+    all: &Control,
+) -> Result<TokenSet, CompareError> {
     // Only a comparison finds the values below the seal that were deleted while this node had lost their tombstones (rule 6).
     let local = Local { incomplete: IncompleteReads::Served, ..Local::within(node, scope) };
     let mut may_be_stale = false;
@@ -167,5 +181,20 @@ async fn heal_by(node: &Node, scope: Scope, mut piece: Piece, all: &Control) -> 
     if !crate::scope::holds(node, scope, &piece.tokens()) {
         return Err(CompareError::OtherScope);
     }
-    Ok(if may_be_stale { TokenSet::default() } else { piece.tokens() })
+    Ok(if may_be_stale || is_doubted(node, scope, &piece, others).await { TokenSet::default() } else { piece.tokens() })
+}
+
+/// Whether the sealed data of the piece's first source cannot be shown to equal that of a second owner.
+async fn is_doubted(node: &Node, scope: Scope, piece: &Piece, others: &[NodeId]) -> bool {
+    if scope.seal.agreed().is_none() || planted(Mutant::CopyNotCompared) {
+        return false;
+    }
+    for (source, tokens) in piece.read_alone() {
+        let copy = Some(CopyOf { source, is_transfer: false });
+        let pulled = pull::from_one_owner(node, (scope, &tokens), others, copy, &|| true).await;
+        if pulled.tokens != tokens || !pulled.short.is_empty() {
+            return true;
+        }
+    }
+    false
 }

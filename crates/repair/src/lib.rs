@@ -6,6 +6,7 @@
 mod actor;
 mod closed;
 mod config;
+mod copies;
 mod coverage;
 mod effect;
 mod exchange;
@@ -21,6 +22,8 @@ mod metrics;
 mod node;
 mod owners;
 mod pass;
+mod pull;
+mod restoring;
 mod schedule;
 mod scope;
 mod seal;
@@ -28,12 +31,13 @@ mod serve;
 mod spending;
 #[cfg(test)]
 mod tests;
+mod void;
 
 pub use actor::{GetHealing, GetLag, GetOverdue, Repair, RepairActor, Spawn, spawn};
 pub use config::{ConfigError, RepairConfig};
 pub use messages::{
-    CompareError, EndRound, GetHolds, Heal, HealError, Healed, MarkIncomplete, RepairEnd, RunRepair, SteerRepair,
-    Totals,
+    CompareError, EndRound, GetHolds, Heal, HealError, Healed, MarkIncomplete, RepairEnd, RunRepair, SetRestoring,
+    SteerRepair, Totals,
 };
 pub use seal::{
     age::{SealAge, Watch, is_routine},

@@ -4,12 +4,13 @@
 //! machine calls `wake`, and its owner answers with `Event::Woken`.
 
 use crate::{
-    CompareError, GetHolds, Heal, RunRepair,
+    CompareError, GetHolds, Heal, RunRepair, copies,
     heal::{self, Obstacle},
     limits,
     local::Data,
     node::Node,
     pass::{self, Pass},
+    restoring,
     schedule::{DuePass, Schedule},
     seal::{self, Job, comparison, holds, plan, progress},
     serve,
@@ -22,12 +23,13 @@ use futures::{
 };
 use kula_handoff::HintCounts;
 use kula_placement::Ring;
-use kula_replica::SchemaState;
+use kula_replica::{Restoring, SchemaState};
 use kula_schema::Schema;
 use kula_storage::{
     RepairRequest, Steer, UnsealedRequest,
     engine::{Incomplete, Seals, TokenSet},
 };
+use kula_streaming::sstables::CompareCopy;
 use kula_transport::Inbound;
 use kula_types::{Mono, NodeId, TableId, Timestamp, span::millis};
 use kula_wire::{
@@ -35,8 +37,8 @@ use kula_wire::{
     verbs::{
         batches::ListBatches,
         repair::{
-            AskVersions, CatchUp, FetchRows, ForgetHashes, HashRanges, HashRows, Lag, ListKeys, Push, Recent, Refused,
-            Unsealed, Versions,
+            AskVersions, CatchUp, FetchRows, ForgetHashes, HashRanges, HashRows, Lag, ListKeys, OfCopy, Push, Recent,
+            Refused, Unsealed, Versions,
         },
         round::{AskHolds, AskJoined, AskWords, CanLead, Holds, JoinedRounds, TakeStep},
         seal::{Blocker, DoStep},
@@ -83,6 +85,9 @@ pub enum Event {
     Steer(Steer),
     Heal(Heal),
     GetHolds(GetHolds),
+    CompareCopy(CompareCopy),
+    /// The restores that this node has not finished have changed.
+    Restoring(Restoring),
     /// This node is a member of the first ring. No round has run without it, so its schema needs no confirmation.
     Founded,
 }
@@ -109,6 +114,8 @@ enum Ended {
         has_all: bool,
     },
     Commanded,
+    ComparedCopy,
+    PulledRestored,
     Planned(Vec<Job>),
     SearchedForeignData,
     /// A part of a round, which has left its result in the node.
@@ -147,6 +154,7 @@ pub struct Machine {
     obstacle: Option<Obstacle>,
     published: IncompleteRanges,
     catching_up: TaskSlot,
+    pulling_restored: TaskSlot,
     planning: TaskSlot,
     searching_foreign_data: TaskSlot,
     /// The schema under which finished rounds were last forgotten.
@@ -208,6 +216,7 @@ impl Machine {
             obstacle: None,
             published: IncompleteRanges::default(),
             catching_up: TaskSlot::default(),
+            pulling_restored: TaskSlot::default(),
             planning: TaskSlot::default(),
             searching_foreign_data: TaskSlot::default(),
             pruned_under: Weak::new(),
@@ -302,6 +311,18 @@ impl Machine {
         self.node.schema_state.get()
     }
 
+    /// The restores that the replicas and streaming must know after each step.
+    pub fn restoring(&self) -> Arc<Restoring> {
+        self.node.restoring.borrow().clone()
+    }
+
+    /// Sets the restores that were unfinished at the start.
+    #[must_use]
+    pub fn with_restoring(self, restoring: Arc<Restoring>) -> Machine {
+        self.node.restoring.replace(restoring);
+        self
+    }
+
     /// Lets the comparisons that this node leads yield to clients.
     pub fn pace_by(&mut self, pacer: kula_resources::Pacer) {
         self.node.pacer.replace(pacer);
@@ -363,6 +384,12 @@ impl Machine {
                 reply.send(holds::of_leader(node, about).await);
                 Ended::ForRound
             }),
+            Event::CompareCopy(CompareCopy { piece, control, reply }) => self.spawn(async move |node| {
+                let compared = copies::compare(node, &piece, &control).await;
+                reply.send(compared.map_err(|failure| format!("a comparison with a second owner failed: {failure}")));
+                Ended::ComparedCopy
+            }),
+            Event::Restoring(next) => self.set_restoring(next),
             Event::Steer(steer) => self.steer.set(steer),
             Event::Heal(Heal { table, accepts_loss, reply }) => {
                 let steer = self.steer.clone();
@@ -382,6 +409,20 @@ impl Machine {
             self.poll(view);
         }
         effects.append(&mut self.node.effects.borrow_mut());
+    }
+
+    fn set_restoring(&mut self, next: Restoring) {
+        let (next, was_behind) = (self.restoring().followed_by(next), restoring::is_behind(&self.node));
+        if next == *self.restoring() {
+            return;
+        }
+        // A restore that is abandoned leaves this replica short, and its peers may be the ones that lead the passes.
+        let is_abandoned = was_behind && next.is_empty();
+        self.node.restoring.replace(Arc::new(next));
+        self.pulling_restored.not_before = Mono::default();
+        if is_abandoned {
+            self.catch_up(Duration::ZERO);
+        }
     }
 
     fn poll(&mut self, view: View<'_>) {
@@ -409,6 +450,7 @@ impl Machine {
             self.schedule.hurry(now);
             links.keys().filter(|peer| !before.contains_key(peer)).for_each(|it| self.schedule.link_came_up(now, *it));
             self.catching_up.not_before = self.catching_up.not_before.min(now.after(self.schedule.soon()));
+            self.pulling_restored.not_before = now;
         }
         if self.inspecting.begin(now) {
             self.spawn(async |node| {
@@ -422,6 +464,12 @@ impl Machine {
                 // After a failure the next tick asks again.
                 drop(heal::confirm_schema(node).await);
                 Ended::AskedToConfirm
+            });
+        }
+        if restoring::is_behind(&self.node) && self.pulling_restored.begin(now) {
+            self.spawn(async |node| {
+                restoring::catch_up(node).await;
+                Ended::PulledRestored
             });
         }
         self.begin_passes(now);
@@ -444,6 +492,10 @@ impl Machine {
     fn tell_seals(&mut self, schema: &Schema) {
         let seals = seal::agreed_seals(schema);
         if seals != *self.agreed_seals {
+            // A seal is voided because owners may differ below it.
+            if self.agreed_seals.keys().any(|table| !seals.contains_key(table) && schema.table(*table).is_some()) {
+                self.schedule.hurry(self.node.now.get());
+            }
             self.agreed_seals = Arc::new(seals);
             for shard in 0..self.node.sharding.shards() {
                 let request = RepairRequest::Unsealed(UnsealedRequest::SetSeals(self.agreed_seals.clone()));
@@ -537,6 +589,7 @@ impl Machine {
                 }
             }
             Ended::Commanded => self.publish(),
+            Ended::PulledRestored => self.pulling_restored.end(now.after(limits::HEAL_RETRY)),
             Ended::Planned(jobs) => {
                 let interval = self.node.config.seal_every.unwrap_or_default();
                 self.planning.end(now.after(limits::GAP_MIN.min(interval / 4)));
@@ -548,7 +601,7 @@ impl Machine {
                 }
             }
             Ended::SearchedForeignData => self.searching_foreign_data.end(now),
-            Ended::ForRound => {}
+            Ended::ComparedCopy | Ended::ForRound => {}
         }
     }
 
@@ -578,6 +631,7 @@ impl Machine {
                     serve::hash_ranges(node, asked.0, Data::Unsealed).await
                 })
             }
+            OfCopy::<HashRanges>::CODE => self.answer(inbound, Refused::Busy, serve::hash_copied_ranges),
             ListKeys::CODE => self.answer(inbound, Refused::Busy, async |node, asked: ListKeys| {
                 serve::list_keys(node, asked, Data::All).await
             }),

@@ -43,6 +43,11 @@ pub struct MarkIncomplete {
     pub reply: Reply<bool>,
 }
 
+/// Tells which restores this node has not finished.
+#[derive(Debug, Message)]
+#[rtype(result = "()")]
+pub struct SetRestoring(pub kula_replica::Restoring);
+
 /// Takes the tables of a restore that begins now out of the running rounds, whose comparisons would miss its rows. Without a
 /// restore it takes all tables out.
 #[derive(Debug, Message)]

@@ -20,7 +20,7 @@ use kula_actor::Reply;
 use kula_catalog::{CatalogError, Command, Submit};
 use kula_lattice::{Mutation, Partition};
 use kula_placement::Ring;
-use kula_replica::{Origin, Response, SchemaState};
+use kula_replica::{Origin, Response, Restoring, SchemaState};
 use kula_resources::Pacer;
 use kula_schema::{Schema, Table};
 use kula_storage::{
@@ -62,6 +62,7 @@ pub struct Node {
     /// The members to which a link was up at the last tick, each with the time since when.
     pub links: RefCell<BTreeMap<NodeId, Mono>>,
     pub incomplete: RefCell<Arc<Incomplete>>,
+    pub restoring: RefCell<Arc<Restoring>>,
     /// By shard: its damaged ranges when it was last asked.
     pub damaged: RefCell<Vec<Vec<DamagedRange>>>,
     /// Bytes in memtables and SSTables at that time.
@@ -145,6 +146,7 @@ impl Node {
             schema: RefCell::new(schema),
             links: RefCell::default(),
             incomplete: RefCell::new(incomplete),
+            restoring: RefCell::default(),
             damaged: RefCell::new(vec![Vec::new(); usize::from(sharding.shards())]),
             data_bytes: Cell::new(0),
             progress: RefCell::new(Progress {
@@ -196,6 +198,11 @@ impl Node {
 
     pub fn incomplete(&self) -> Arc<Incomplete> {
         self.incomplete.borrow().clone()
+    }
+
+    /// As `Restoring::is_source`. The scope of a request refuses a table that this node does not know.
+    pub fn is_source(&self, table: TableId) -> bool {
+        self.schema.borrow().table(table).is_none_or(|table| self.restoring.borrow().is_source(table, self.me))
     }
 
     pub fn reaches(&self, peer: NodeId) -> bool {

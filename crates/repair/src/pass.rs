@@ -302,7 +302,7 @@ impl Pass {
         if let Some(wanted) = terms.round.and_then(|round| round.scope.of(table.id)) {
             tokens = tokens.intersection(wanted);
         }
-        let unknown = terms.node.unknown(table.id);
+        let unknown = if terms.node.is_source(table.id) { terms.node.unknown(table.id) } else { TokenSet::all() };
         self.leave_out(table.id, tokens.intersection(&unknown), CompareError::Unknown);
         tokens.without(&unknown)
     }

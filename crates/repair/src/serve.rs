@@ -20,8 +20,8 @@ use kula_wire::{
     Blob,
     verbs::repair::{
         ChunkHash, ChunkHashes, FetchRows, FetchedRange, FetchedRanges, ForgetHashes, HashRanges, HashRows, KeyHash,
-        KeyList, KeyLists, KeyRange, ListKeys, Position, Push, RangeHash, RangeHashes, Refused, RowRange, Scope, Split,
-        Tokens,
+        KeyList, KeyLists, KeyRange, ListKeys, OfCopy, Position, Push, RangeHash, RangeHashes, Refused, RowRange,
+        Scope, Split, Tokens,
     },
 };
 use std::ops::ControlFlow;
@@ -36,18 +36,38 @@ async fn within<T>(
     data: Data,
     answer: impl AsyncFnOnce(Local<'_>) -> Result<T, Refused>,
 ) -> Result<T, Refused> {
-    // Storage refuses the reads of a missed restore only a moment after the schema tells of it.
-    let lacks_rows = node.schema().table(scope.table).is_some_and(|table| table.has_restore_missed_by(node.me));
-    if lacks_rows || !scope::holds(node, scope, &tokens) {
+    if !scope::holds(node, scope, &tokens) {
         return Err(Refused::OtherScope);
+    }
+    if !node.is_source(scope.table) {
+        return Err(Refused::Unknown);
     }
     let answer = answer(Local { data, ..Local::within(node, scope) }).await;
     if scope::holds(node, scope, &tokens) { answer } else { Err(Refused::OtherScope) }
 }
 
 pub async fn hash_ranges(node: &Node, request: HashRanges, data: Data) -> Result<RangeHashes, Refused> {
+    hash_ranges_for(node, request, data, false).await
+}
+
+pub async fn hash_copied_ranges(node: &Node, OfCopy(request): OfCopy<HashRanges>) -> Result<RangeHashes, Refused> {
+    hash_ranges_for(node, request, Data::All, true).await
+}
+
+async fn hash_ranges_for(
+    node: &Node,
+    request: HashRanges,
+    data: Data,
+    is_of_copy: bool,
+) -> Result<RangeHashes, Refused> {
+    // A refusal would make the peer search for the part that can be read.
+    if !node.is_source(request.scope.table) {
+        let unknown = |_| RangeHash { through: None, hash: None, keys: 0 };
+        return Ok(RangeHashes { hashes: request.ranges.iter().take(limits::RANGES_MAX).map(unknown).collect() });
+    }
     let tokens = request.ranges.iter().map(|&Tokens { first, last }| TokenSpan { first, last }).collect();
     within(node, request.scope, tokens, data, async |local| {
+        let local = Local { is_of_copy, ..local };
         let (mut hashes, mut budget) = (Vec::new(), Budget::of_an_answer());
         for Tokens { first, last } in request.ranges.into_iter().take(limits::RANGES_MAX) {
             if first > last {

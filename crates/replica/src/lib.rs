@@ -19,6 +19,7 @@ pub mod range;
 #[doc(hidden)]
 pub mod read_parts;
 mod renewal;
+mod restoring;
 mod schema_commands;
 #[cfg(test)]
 mod scripts;
@@ -39,6 +40,7 @@ pub use messages::{
     Fence, Origin, ReplicaBatch, ReplicaOp, ReplicaRead, ReplicaRequest, Response, ResponseReply, Wanted,
 };
 pub use renewal::{LateWrite, Renewed, renewed_guest};
+pub use restoring::{Restoring, Unfinished};
 pub use schema_commands::{SchemaCommands, storage_settings};
 pub use seal::SchemaState;
 pub use votes::Votes;

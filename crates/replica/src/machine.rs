@@ -37,6 +37,7 @@ pub struct View<'a> {
     pub schema_state: SchemaState,
     /// Epochs of the guests that this node keeps for other owners.
     pub guests: &'a GuestEpochs,
+    pub restoring: &'a crate::Restoring,
 }
 
 /// Storage operations and answers that a batch leads to.
@@ -209,7 +210,7 @@ impl Machine {
             ReplicaOp::Read(asked) => self.serve_read(view, asked, reply, effects),
             ReplicaOp::Search(search) => {
                 let (query, span) = *search;
-                match self.check_readable(view.schema, span.table) {
+                match self.check_readable(view, span.table) {
                     Ok(_) => effects.searches.push(SearchOp { query, span, deadline, reply }),
                     Err(refusal) => return Err((reply, refusal)),
                 }
@@ -220,7 +221,7 @@ impl Machine {
                 let range = Range { table, after, through, partitions_max, bytes_max };
                 let seals = seals.filter(|_| view.ring.forgets_history());
                 let unknown = |table| seal::unknown_to_scan(table, seals.as_deref()?);
-                match self.check_readable(view.schema, table).map(unknown) {
+                match self.check_readable(view, table).map(unknown) {
                     Ok(None) => effects.ranges.push(RangeOp { range, seals, reply }),
                     Ok(Some(own)) => effects.told.push((reply, Response::OtherSeals(own))),
                     Err(refusal) => return Err((reply, refusal)),
@@ -242,7 +243,7 @@ impl Machine {
         let checked = self.check_shard(token).and_then(|()| match table {
             // The nodes write it by themselves, and no schema has it.
             idempotency::TABLE => Ok(None),
-            table => self.check_readable(view.schema, table).map(Some),
+            table => self.check_readable(view, table).map(Some),
         });
         let of_schema = match checked {
             Ok(of_schema) => of_schema,
@@ -328,10 +329,10 @@ impl Machine {
         check_table(schema, table)
     }
 
-    /// A missed restore is known with the schema, a moment before storage has the table among its incomplete ones.
-    fn check_readable<'a>(&self, schema: &'a Schema, id: TableId) -> Result<&'a Table, ReplicaError> {
-        let table = schema.table(id).ok_or(ReplicaError::UnknownTable { table: id })?;
-        if self.me.is_some_and(|me| table.has_restore_missed_by(me)) { Err(ReplicaError::Damaged) } else { Ok(table) }
+    fn check_readable<'a>(&self, view: View<'a>, id: TableId) -> Result<&'a Table, ReplicaError> {
+        let table = view.schema.table(id).ok_or(ReplicaError::UnknownTable { table: id })?;
+        let counts = self.me.is_none_or(|me| view.restoring.counts_for_reads(table, me));
+        if counts { Ok(table) } else { Err(ReplicaError::Damaged) }
     }
 
     fn check_shard(&self, token: Token) -> Result<(), ReplicaError> {

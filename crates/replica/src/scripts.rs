@@ -27,6 +27,7 @@ use kula_types::{
 use std::{fmt::Write as _, sync::Arc};
 
 const WALL: i64 = 10_000_000;
+static NO_RESTORE: std::sync::LazyLock<crate::Restoring> = std::sync::LazyLock::new(Default::default);
 
 fn ring() -> Ring {
     let me = RingNode {
@@ -144,6 +145,7 @@ fn check(script: &str, text: &str) {
             ring: &ring,
             schema: &schema.0,
             schema_state: crate::SchemaState::Confirmed,
+            restoring: &NO_RESTORE,
             guests: &GuestEpochs::new(),
         };
         let mut effects = Effects::default();
@@ -213,6 +215,7 @@ fn a_batch_past_its_bound_is_refused_from_there_on() {
         ring: &ring,
         schema: &schema.0,
         schema_state: crate::SchemaState::Confirmed,
+        restoring: &NO_RESTORE,
         guests: &GuestEpochs::new(),
     };
     let mut effects = Effects::default();
@@ -237,6 +240,7 @@ fn a_guest_lies_in_a_table_of_its_owners_epoch_until_the_epoch_ends() {
             ring: &ring,
             schema: &schema.0,
             schema_state: crate::SchemaState::Confirmed,
+            restoring: &NO_RESTORE,
             guests: &guests,
         };
         let mut effects = Effects::default();
@@ -288,6 +292,7 @@ fn op_after_truncate(truncated: Timestamp, op: ReplicaOp) -> (Effects, impl Futu
         ring: &ring,
         schema: &schema.0,
         schema_state: crate::SchemaState::Confirmed,
+        restoring: &NO_RESTORE,
         guests: &GuestEpochs::new(),
     };
     let mut effects = Effects::default();
@@ -348,6 +353,7 @@ fn under(seal: kula_types::Seal, op: ReplicaOp) -> Effects {
         ring: &ring,
         schema: &schema.0,
         schema_state: crate::SchemaState::Confirmed,
+        restoring: &NO_RESTORE,
         guests: &GuestEpochs::new(),
     };
     let mut effects = Effects::default();
@@ -410,8 +416,10 @@ fn only_a_guest_that_a_fence_did_not_wait_for_gets_a_new_epoch_and_it_keeps_its_
         let requests =
             vec![ReplicaRequest { from: None, fence: Fence::of(3), deadline: Mono::from_millis(1), op, reply }];
         let (guests, schema_state) = (&GuestEpochs::new(), crate::SchemaState::Confirmed);
-        let (view, mut effects) =
-            (View { now: Mono::default(), ring: &ring, schema: &schema, schema_state, guests }, Effects::default());
+        let (view, mut effects) = (
+            View { now: Mono::default(), ring: &ring, schema: &schema, schema_state, guests, restoring: &NO_RESTORE },
+            Effects::default(),
+        );
         Machine::new("replica/0".into(), 0, Arc::new(|_| 0)).step(view, ReplicaBatch { requests }, &mut effects);
         (effects.apply.pop().map(|write| write.encoded), effects.late.len(), effects.refused.len())
     };
@@ -461,7 +469,14 @@ fn a_node_that_may_lack_a_fence_takes_only_streamed_data() {
         let (fence, deadline) = (Fence::of(3), Mono::from_millis(1));
         let requests =
             ops.into_iter().map(|op| ReplicaRequest { from: None, fence, deadline, op, reply: Reply::ignored() });
-        let view = View { now: Mono::default(), ring, schema: &schema.0, schema_state, guests: &GuestEpochs::new() };
+        let view = View {
+            now: Mono::default(),
+            ring,
+            schema: &schema.0,
+            schema_state,
+            guests: &GuestEpochs::new(),
+            restoring: &NO_RESTORE,
+        };
         let (batch, mut effects) = (ReplicaBatch { requests: requests.collect() }, Effects::default());
         Machine::new("replica/0".into(), 0, Arc::new(|_| 0)).step(view, batch, &mut effects);
         assert!(effects.refused.iter().all(|(_, refusal)| matches!(refusal, ReplicaError::Behind)));
@@ -481,7 +496,8 @@ fn only_requests_for_keys_that_have_moved_need_the_newest_ring() {
     let ring = Ring::new(facts).unwrap();
     let is_stale = |op| {
         let (guests, schema_state) = (&GuestEpochs::default(), crate::SchemaState::Confirmed);
-        let view = View { now: Mono::default(), ring: &ring, schema: &schema.0, schema_state, guests };
+        let view =
+            View { now: Mono::default(), ring: &ring, schema: &schema.0, schema_state, guests, restoring: &NO_RESTORE };
         let (fence, deadline, reply) = (Fence::of(first.version), Mono::from_millis(1), Reply::ignored());
         let (requests, mut effects) =
             (vec![ReplicaRequest { from: None, fence, deadline, op, reply }], Effects::default());
@@ -524,7 +540,8 @@ fn a_scan_is_told_of_a_seal_that_came_while_the_shards_were_read_unless_the_upgr
             ReplicaOp::ReadRange { table, after: first, through: Token::MAX, partitions_max: 1, bytes_max: 1, seals };
         let requests = vec![ReplicaRequest::new(Fence::of(3), Mono::from_millis(1), op, reply)];
         let (guests, schema_state) = (&GuestEpochs::default(), crate::SchemaState::Confirmed);
-        let view = View { now: Mono::default(), ring: &ring, schema: &before, schema_state, guests };
+        let view =
+            View { now: Mono::default(), ring: &ring, schema: &before, schema_state, guests, restoring: &NO_RESTORE };
         let (mut effects, latest) = (Effects::default(), Arc::new(after.clone()));
         Machine::new("replica/0".into(), 0, Arc::new(|_| 0)).step(view, ReplicaBatch { requests }, &mut effects);
         effects.ranges.remove(0).checked_by(|| latest).reply.send(Ok(Response::Range(Default::default())));

@@ -134,6 +134,12 @@ pub(crate) fn dead_member<'a>(world: &World, ring: &'a Ring) -> Option<&'a RingN
     ring.nodes.iter().filter(|member| !ring.is_lost(member.id)).find(is_dead)
 }
 
+/// Begins the transfer of the changes that this version of the ring has staged.
+pub(crate) fn begin_transfer(world: &mut World, machine: usize, version: u64) {
+    let change = RingChange::BeginTransfer { version, accepts_loss: false };
+    world.step(machine, |process, step| process.handle(Message::RingCommit { change, reply: Reply::ignored() }, step));
+}
+
 /// Gets the change decided, and then begins the transfer of all staged changes.
 fn commit(world: &mut World, machine: usize, change: RingChange) {
     world.trace.count("member changes");

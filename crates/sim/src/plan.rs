@@ -593,6 +593,11 @@ impl Plan {
             }
             return plan;
         }
+        if crate::seals::is_hunted_with_short_replicas(mutant) {
+            let mut plan = Plan { mutant: Some(mutant), faults: Vec::new(), ..Plan::with_absence(seed) };
+            plan.set_sstables(true);
+            return plan;
+        }
         let mut plan = Plan { mutant: Some(mutant), ..plan_for(mutant, seed) };
         plan.set_repair(crate::repairs::is_hunted_with_repair(mutant));
         plan.set_sstables(false);
@@ -642,6 +647,12 @@ impl Plan {
     pub fn keeps_all_data(&self) -> bool {
         self.hosts.iter().all(|host| matches!(host.storage.sync, kula_storage::SyncMode::Group {}))
             && !self.faults.iter().any(|fault| fault.kind.may_lose_data())
+    }
+
+    /// Whether a replica may lose synced data without its node noticing.
+    pub fn may_lose_unnoticed(&self) -> bool {
+        let is_silent = |kind: &FaultKind| matches!(kind, FaultKind::RollBack { .. } | FaultKind::DiskError { .. });
+        self.faults.iter().any(|fault| is_silent(&fault.kind))
     }
 
     pub fn has_paxos(&self) -> bool {

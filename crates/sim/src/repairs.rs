@@ -84,6 +84,14 @@ pub fn noted(world: &mut World, machine: usize, note: Note) {
             world.trace.line(world.now, || format!("n{name}'s round waits for n{member}: {cause:?}"));
         }
         Note::Read { unsealed_bytes, .. } => world.trace.add("unsealed bytes compared", unsealed_bytes),
-        Note::Pulled { .. } | Note::Trees { .. } | Note::Sealed { .. } => {}
+        Note::Voided { table, short } => {
+            world.trace.count("seals voided");
+            world.trace.line(world.now, || format!("n{name} voids the seal of {table} for {short:?}"));
+            world.oracle.seals.voided.insert(table);
+            if !world.oracle.seals.has_short_replica && !world.plan.may_lose_unnoticed() {
+                world.oracle.violated(format!("n{name} voids a seal of {table}, though no replica is short"));
+            }
+        }
+        Note::Restored { .. } | Note::Pulled { .. } | Note::Trees { .. } | Note::Sealed { .. } => {}
     }
 }

@@ -7,6 +7,7 @@ mod outage;
 mod repair;
 mod rows;
 mod seal;
+mod short;
 
 use crate::{
     account::RunRecords,
@@ -131,7 +132,11 @@ impl Simulation {
             let at = self.world.plan.faults[index].at;
             self.world.schedule(at, ScheduledEvent::Fault { index, begins: true });
         }
-        self.until(base + self.world.plan.lasts);
+        self.until(base + self.world.plan.lasts / 2);
+        let images = self.take_images();
+        if !self.is_violated() {
+            self.until(base + self.world.plan.lasts);
+        }
         self.loaded = self.world.now - base;
         self.world.heal();
         // Operations under way come to their end.
@@ -151,6 +156,7 @@ impl Simulation {
             self.judge_typed();
             self.judge_conditions();
             self.snapshot();
+            self.play_short_replica(&images);
         }
     }
 

@@ -19,8 +19,13 @@ use kula_types::{Horizon, Name, NodeId, Seal, TableId, Token};
 use std::{collections::BTreeMap, time::Duration};
 
 /// The events that a run of many seeds with rounds must have met.
-pub const MET: [&str; 4] =
-    ["tables sealed", "runs sealed to their end", "keys read without their tombstones", "tombstones purged from disk"];
+pub const MET: [&str; 5] = [
+    "episodes with a short replica",
+    "tables sealed",
+    "runs sealed to their end",
+    "keys read without their tombstones",
+    "tombstones purged from disk",
+];
 /// The situations that a run of seeds of `Plan::with_absence` must have met.
 pub const MET_WITH_ABSENCE: [&str; 11] = [
     "ranges sealed beside an absent member",
@@ -47,6 +52,10 @@ pub struct Seals {
     fences: BTreeMap<usize, Horizon>,
     /// A disk went back, and its node has not accepted the loss yet. Until then the node may show deleted values.
     pub has_older_disk: bool,
+    /// Whether the episode of `run/short.rs` has begun.
+    pub has_short_replica: bool,
+    /// The tables in which a node has found an owner to lack sealed values.
+    pub voided: std::collections::BTreeSet<TableId>,
 }
 
 impl Seals {
@@ -92,6 +101,10 @@ impl Plan {
 
 pub fn is_hunted_with_seals(mutant: Mutant) -> bool {
     matches!(mutant, Mutant::SealWithoutComparison | Mutant::SealedByAge | Mutant::PurgePastOlderData)
+}
+
+pub fn is_hunted_with_short_replicas(mutant: Mutant) -> bool {
+    matches!(mutant, Mutant::OneSourceProvesDelete | Mutant::CopyNotCompared | Mutant::UnfinishedRestoreIsSource)
 }
 
 pub fn is_hunted_with_absence(mutant: Mutant) -> bool {

@@ -90,6 +90,8 @@ pub struct DiskHistory {
     pub is_log_rotten: bool,
     /// The disk's log was found damaged, or the disk went back, and its operator goes on without the lost data.
     pub accepts_loss: bool,
+    /// One shard's folder is that of an older image.
+    pub has_older_shard: bool,
     /// A node on the disk has started as a newcomer or accepted a loss, so its schema may await confirmation.
     pub may_be_unconfirmed: bool,
 }
@@ -749,6 +751,9 @@ impl World {
             }
             StartFailure::Storage(StorageError::TableDamaged { .. }) if of.wear.is_rotten && !of.wear.lied => {
                 Some("damaged tables refused")
+            }
+            StartFailure::Storage(StorageError::ShardWentBack { .. }) if of.wear.has_older_shard => {
+                Some("older shards refused")
             }
             _ => None,
         };

@@ -175,6 +175,7 @@ impl StreamingActor {
         // The flag is read second, because a sweep skips unreadable Paxos state only after the flag is set.
         self.machine.has_lost_votes = self.parts.replicas.votes().are_lost();
         self.machine.stored_bytes = self.parts.storage.stored_bytes();
+        self.machine.restoring = self.parts.replicas.restoring().load();
         self.machine.set_rate(self.parts.registry.rates().streaming.get());
         self.machine.step(view, event, &mut effects);
         effects.into_iter().for_each(|effect| self.carry_out(effect, ctx));
@@ -250,6 +251,12 @@ impl StreamingActor {
                     Event::Intake(intake::Event::Copied { ticket, failure })
                 });
                 self.movers.copy(piece, control, reply);
+            }
+            Effect::Compare { ticket, piece, control } => {
+                let reply = back(ctx, move |outcome| {
+                    Event::Intake(intake::Event::Compared { ticket, outcome: outcome.unwrap_or(Err(String::new())) })
+                });
+                self.movers.compare(crate::sstables::CompareCopy { piece, control, reply });
             }
             Effect::Apply { ticket, rows, ring_version } => {
                 // The intake has kept the rate for these rows. Pieces get what they leave of it.

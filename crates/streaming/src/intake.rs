@@ -65,6 +65,11 @@ pub enum Event {
         ticket: Ticket,
         failure: Option<Failure>,
     },
+    /// The answer to `Effect::Compare`. The error is the cause for operators, and empty if they need not know.
+    Compared {
+        ticket: Ticket,
+        outcome: Result<(), String>,
+    },
     Tick,
 }
 
@@ -85,6 +90,12 @@ pub enum Effect {
         ask: AskSizes,
     },
     Copy {
+        ticket: Ticket,
+        piece: Piece,
+        control: Arc<Control>,
+    },
+    /// Compare an adopted piece with a second whole owner.
+    Compare {
         ticket: Ticket,
         piece: Piece,
         control: Arc<Control>,
@@ -305,7 +316,14 @@ impl Intake {
                     self.cause = format!("{} did not answer", self.name_of(source));
                 }
             }
+            Event::Copied { ticket, failure: None } if self.schedule.compare_at(now, ticket) => {}
             Event::Copied { ticket, failure } => self.copied(now, ticket, failure),
+            Event::Compared { ticket, outcome: Ok(()) } => self.copied(now, ticket, None),
+            Event::Compared { ticket, outcome: Err(cause) } => {
+                if self.schedule.compare_at(now.after(limits::PIECE_RETRY), ticket) && !cause.is_empty() {
+                    self.cause = cause;
+                }
+            }
             Event::Stored { is_durable } => {
                 if !is_durable {
                     self.store_again_at = now.after(limits::RETRY);
@@ -342,6 +360,7 @@ impl Intake {
             self.schedule.ask_sizes(due, rules, effects);
         }
         self.schedule.start_pieces(&self.ring, rules, effects);
+        self.schedule.start_comparisons(now, effects);
     }
 
     fn copied(&mut self, now: Mono, ticket: Ticket, failure: Option<Failure>) {
@@ -696,10 +715,16 @@ fn parts_of(
     let mut parts = VecDeque::new();
     for arrival in arrivals {
         let Arrival { since, keyspace, range, predecessor, quorum, .. } = arrival;
-        let sources = match predecessor {
+        let mut sources = match predecessor {
             Some(node) if faulty.contains(node) => quorum.choose(is_usable)?,
             Some(_) | None => arrival.choose(is_usable)?,
         };
+        // A source that keeps its replica may lack sealed rows without knowing it, and a copy of it alone would be the second such.
+        if let [only] = sources[..]
+            && Some(only) != *predecessor
+        {
+            sources.extend(quorum.owners.iter().copied().find(|owner| *owner != only && is_usable(*owner)));
+        }
         for source in sources {
             for (first, last) in range.spans().into_iter().map(RangeInclusive::into_inner) {
                 let fetch = Fetch { since: *since, keyspace: keyspace.to_string(), first, last, after: None };

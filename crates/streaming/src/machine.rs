@@ -151,6 +151,12 @@ pub enum Effect {
         piece: Piece,
         control: Arc<Control>,
     },
+    /// Send `CompareCopy` to repair.
+    Compare {
+        ticket: Ticket,
+        piece: Piece,
+        control: Arc<Control>,
+    },
     Apply {
         ticket: Ticket,
         rows: Vec<FetchedRow>,
@@ -245,6 +251,8 @@ pub struct Machine {
     pub(crate) has_lost_votes: bool,
     /// The size of this node's SSTables.
     pub(crate) stored_bytes: u64,
+    /// The restores that this node has not finished.
+    pub restoring: Arc<kula_replica::Restoring>,
 }
 
 impl Machine {
@@ -285,6 +293,7 @@ impl Machine {
             votes_moved_through: u64::MAX,
             has_lost_votes: false,
             stored_bytes: 0,
+            restoring: Arc::default(),
         }
     }
 
@@ -400,6 +409,7 @@ impl Machine {
             }
             intake::Effect::AskSizes { ticket, from, ask } => Effect::AskSizes { ticket, from, ask },
             intake::Effect::Copy { ticket, piece, control } => Effect::Copy { ticket, piece, control },
+            intake::Effect::Compare { ticket, piece, control } => Effect::Compare { ticket, piece, control },
             intake::Effect::Apply { ticket, rows } => Effect::Apply { ticket, rows, ring_version },
             intake::Effect::Store(arrived) => Effect::Store(arrived),
         }));
@@ -535,7 +545,7 @@ impl Machine {
         if self.settled < fetch.since || self.pages.len() >= limits::SERVED_MAX {
             return reply.send(Fetched::NotYet);
         }
-        if crate::source::lacks_restored_rows(view.schema, &fetch.keyspace, self.me) {
+        if crate::source::lacks_restored_rows(view.schema, &self.restoring, &fetch.keyspace, self.me) {
             return reply.send(Fetched::Damaged);
         }
         let page = PageId(self.next_page);

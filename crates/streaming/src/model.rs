@@ -311,6 +311,9 @@ impl Model {
                 self.copied_writes += copied.iter().flatten().count() as u64;
                 self.step(at, Event::Copied { ticket, failure: copied.err() });
             }
+            Message::Intake { at, effect: Effect::Compare { ticket, .. } } => {
+                self.step(at, Event::Compared { ticket, outcome: if fails { Err(String::new()) } else { Ok(()) } });
+            }
             Message::Intake { at, effect: Effect::Fetch { ticket, from, fetch, copied, .. } } => {
                 let answer = (!fails && self.nodes[&from].is_up).then(|| self.page(from, &fetch, &copied));
                 let answer = answer.or((self.without == Some(Rule::CopyPredecessor)).then_some(Fetched::Damaged));

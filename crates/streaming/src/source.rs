@@ -9,6 +9,7 @@ pub use crate::bulk::ShardRead;
 use crate::{limits, parts};
 use kula_fault::{Mutant, Site, buggify, planted};
 use kula_lattice::{Partition, codec::encode_partition, idempotency};
+use kula_replica::Restoring;
 use kula_schema::Schema;
 use kula_storage::{RangePage, engine::Sharding};
 use kula_types::{ClusteringKey, DecoratedKey, NodeId, PartitionKey, TableId};
@@ -167,9 +168,9 @@ impl Page {
     }
 }
 
-/// Whether the node has missed a restore into the keyspace. Storage refuses its reads only a moment after the schema tells.
-pub(crate) fn lacks_restored_rows(schema: &Schema, keyspace: &str, node: NodeId) -> bool {
-    schema.tables().any(|table| table.keyspace.as_str() == keyspace && table.has_restore_missed_by(node))
+/// Whether the node has missed a restore into the keyspace, or has not finished one.
+pub(crate) fn lacks_restored_rows(schema: &Schema, restoring: &Restoring, keyspace: &str, node: NodeId) -> bool {
+    schema.tables().any(|table| table.keyspace.as_str() == keyspace && !restoring.is_source(table, node))
 }
 
 /// The clustering position from which storage must read for a part that begins at `start`.
@@ -232,7 +233,9 @@ mod tests {
             let (event, mut effects) = (events.pop_front().unwrap_or(Event::Tick), Vec::new());
             intake.step(Mono::from_millis(1_000 * seconds), event, &|_| true, &mut effects);
             events.extend(effects.into_iter().map(|effect| match effect {
-                Effect::AskSizes { .. } | Effect::Copy { .. } => panic!("this intake moves only rows"),
+                Effect::AskSizes { .. } | Effect::Copy { .. } | Effect::Compare { .. } => {
+                    panic!("this intake moves only rows")
+                }
                 Effect::Fetch { ticket, fetch, within, .. } => {
                     let key = key.get_or_insert_with(|| DecoratedKey::new(fetch.first, PartitionKey::copy_from(b"k")));
                     let page = page_of(key, stored, &fetch, within);

@@ -47,7 +47,7 @@ pub fn sstable_bytes(client: &Client) -> u64 {
     series.map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum()
 }
 
-fn shard_files(sandbox: &Sandbox, suffix: &str) -> Vec<PathBuf> {
+pub fn shard_files(sandbox: &Sandbox, suffix: &str) -> Vec<PathBuf> {
     let folders = fs::read_dir(sandbox.data()).unwrap().flat_map(|entry| fs::read_dir(entry.unwrap().path()));
     folders
         .flatten()
@@ -57,21 +57,21 @@ fn shard_files(sandbox: &Sandbox, suffix: &str) -> Vec<PathBuf> {
         .collect()
 }
 
-fn damage_largest(files: Vec<PathBuf>) {
+pub fn damage_largest(files: Vec<PathBuf>) {
     let sizes = files.into_iter().map(|path| (fs::metadata(&path).unwrap().len(), path));
     let (bytes, path) = sizes.max().unwrap();
     File::options().write(true).open(path).unwrap().write_all_at(b"damaged", bytes / 2).unwrap();
 }
 
 /// Leaves half of the node's reserve, so that it can still store a ring. Returns the file that takes the rest.
-fn fill_disk(sandbox: &Sandbox) -> File {
+pub fn fill_disk(sandbox: &Sandbox) -> File {
     let filler = File::create(sandbox.data().join("filler")).unwrap();
     fill(&filler);
     filler.set_len(filler.metadata().unwrap().len() - (4 << 20)).unwrap();
     filler
 }
 
-fn moves(client: &Client) -> Value {
+pub fn moves(client: &Client) -> Value {
     client.get("/v1/status").json()["moves"].clone()
 }
 

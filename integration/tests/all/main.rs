@@ -35,6 +35,7 @@ mod cluster_replaces;
 mod cluster_seal;
 mod cluster_seal_held;
 mod cluster_sessions;
+mod cluster_short;
 mod cluster_sizes;
 mod cluster_sloppy;
 mod cluster_sstables;

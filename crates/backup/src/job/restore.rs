@@ -9,7 +9,8 @@ use super::{
 };
 use crate::{Backup, BackupError, Job, Node, Repository, SourceSet, limits, merge::Merge};
 use futures::lock::Mutex;
-use kula_catalog::Command;
+use kula_actor::Reply;
+use kula_catalog::{CatalogError, Command, Submit};
 use kula_clock::Clock;
 use kula_disk::{
     Disk,
@@ -19,9 +20,8 @@ use kula_lattice::Join;
 use kula_operator::Catalog;
 use kula_placement::{KeyspaceSettings, Ring};
 use kula_ring::RingChange;
-use kula_schema::Schema;
-
-use kula_types::{Name, NodeId, TableId};
+use kula_schema::{Schema, Table};
+use kula_types::{Name, NodeId, Seal, TableId, Timestamp};
 use kula_wire::verbs::{
     backup::{AskBackupState, BackupState, RestoreState},
     tasks::TaskId,
@@ -88,6 +88,7 @@ pub(super) fn run(
     }
     store_state(&*node.disk, job, Stage::Begun)?;
     let ring = restore_schema(context, job, &backup)?;
+    void_seals(context, &backup.schema)?;
     let owned = kula_streaming::clean_up::owned(node.me, &ring, &backup.schema);
     // Only the restored ring tells which SSTables this node reads.
     drop(backup);
@@ -229,6 +230,22 @@ fn restore_schema(context: &Context, job: &Job, backup: &Backup) -> Result<Arc<R
         return Err(BackupError::refused("the members changed during the restore"));
     }
     Ok(ring)
+}
+
+/// The backup's seals say that all replicas have its rows, which is false until every node has finished. The first round that
+/// begins later compares all data. Each node makes this change itself, because a repetition waits for no other's.
+fn void_seals(Context { node, waiting, .. }: &Context, restored: &Schema) -> Result<(), BackupError> {
+    let schema = node.schema.load();
+    let opened = |table: &Arc<Table>| Some((table.id, schema.table(table.id)?.highest_seal().opened?.date));
+    let (tables, dates): (Vec<TableId>, Vec<Timestamp>) = restored.tables().filter_map(opened).unzip();
+    let given_up @ Some(_) = dates.into_iter().max() else { return Ok(()) };
+    let (command, (reply, answer)) =
+        (Command::advance_seals(tables, Seal { given_up, ..Seal::default() }), Reply::pair());
+    node.catalog.tell(Submit { command, reply })?;
+    match waiting.until(answer)? {
+        Ok(_) | Err(CatalogError::NotEverywhere { .. }) => Ok(()),
+        Err(error) => Err(BackupError::failed(format!("the seals of the backup cannot be voided: {error}"))),
+    }
 }
 
 fn keyspaces(backup: &Backup, ring: &Ring) -> BTreeMap<Name, KeyspaceSettings> {

@@ -82,7 +82,7 @@ async fn catch_up(
     change_schema(node, Command::InformOfRestores { seen: schema.clone(), target: table.id, node: node.me }).await
 }
 
-fn restores(table: &Table, is_finished: bool) -> impl Iterator<Item = TableRestoreId> {
+pub(crate) fn restores(table: &Table, is_finished: bool) -> impl Iterator<Item = TableRestoreId> {
     let sources = table.restores().filter(move |(_, record)| record.is_finished == is_finished);
     sources.map(|(source, _)| TableRestoreId { source: source.table, backup: source.backup, target: table.id })
 }

@@ -29,6 +29,10 @@ pub(crate) struct Hold {
 pub(crate) struct Reserved(Option<(TaskId, Mono)>);
 
 impl Reserved {
+    pub fn is_held(&self, now: Mono) -> bool {
+        self.0.is_some_and(|(_, until)| now < until)
+    }
+
     /// Fails, and changes nothing, while another task holds the member.
     pub fn change(&mut self, Hold { task, is_held }: Hold, now: Mono) -> Result<(), Busy> {
         if let Some((holder, _)) = self.0.filter(|(holder, until)| *holder != task && now < *until) {

@@ -16,11 +16,13 @@ mod lanes;
 mod ranges;
 mod retries;
 mod rows;
+mod sealed;
 mod walk;
 
 pub use aside::Unfinished;
 pub use direction::Direction;
 pub use lanes::Lanes;
+pub use sealed::OtherOwners;
 pub use walk::single;
 
 use crate::{
@@ -38,13 +40,14 @@ use kula_wire::{
 };
 use ranges::Guesses;
 use retries::{Recovery, Retries};
-use std::rc::Rc;
+use std::{collections::BTreeSet, rc::Rc};
 use walk::{Stage, Walk, in_order_of_pair};
 
 pub struct Exchange<'a> {
     local: Local<'a>,
     peer: NodeId,
     direction: Direction,
+    other_owners: OtherOwners<'a>,
     walk: Walk,
     guesses: Guesses,
     retries: Retries,
@@ -60,6 +63,8 @@ pub struct Findings {
     pub skipped: TokenSet,
     pub failure: Option<CompareError>,
     pub totals: Totals,
+    /// The whole owners that lack a sealed value which another whole owner has.
+    pub short: BTreeSet<NodeId>,
 }
 
 impl Findings {
@@ -68,9 +73,10 @@ impl Findings {
         self.failure.get_or_insert(failure);
     }
 
-    fn add(&mut self, Findings { skipped, failure, totals }: Findings) {
+    fn add(&mut self, Findings { skipped, failure, totals, short }: Findings) {
         failure.into_iter().for_each(|failure| self.skip(&skipped, failure));
         self.totals += totals;
+        self.short.extend(short);
     }
 }
 
@@ -84,6 +90,7 @@ impl<'a> Exchange<'a> {
             local: Local { incomplete, priority, ..Local::within(node, scope) },
             peer,
             direction,
+            other_owners: OtherOwners::default(),
             walk: Walk {
                 roots: in_order_of_pair(node.me, peer, tokens.spans().iter().copied()).into(),
                 ..Walk::default()
@@ -98,6 +105,18 @@ impl<'a> Exchange<'a> {
 
     pub fn in_background(mut self) -> Self {
         self.local.priority = Priority::Background;
+        self
+    }
+
+    /// Lets a pull ask these owners about the sealed values in which this node and the peer differ.
+    pub fn beside(self, other_owners: OtherOwners<'a>) -> Self {
+        Exchange { other_owners, ..self }
+    }
+
+    /// Makes this the check of a copy of SSTables. That of a transfer yields to clients, because nothing waits for it to serve.
+    pub fn of_copy(mut self, is_transfer: bool) -> Self {
+        self.local.is_of_copy = true;
+        self.local.priority = if is_transfer { Priority::Requested } else { Priority::Urgent };
         self
     }
 
@@ -169,7 +188,7 @@ impl<'a> Exchange<'a> {
         self.findings.skip(&self.walk.take_first(stage).into_iter().collect(), failure);
     }
 
-    /// The horizon below which a value that the peer lacks was deleted. Only an incomplete node can have such a value.
+    /// The horizon below which a value that all whole owners lack was deleted. Only an incomplete node can have such a value.
     fn stale_below(&self) -> Option<Horizon> {
         self.local.scope.seal.agreed().filter(|_| self.direction == Direction::Pull)
     }
@@ -188,7 +207,14 @@ impl<'a> Exchange<'a> {
     }
 
     async fn ask<T, V: Verb<Answer = Result<T, Refused>>>(&mut self, verb: &V) -> Result<T, CompareError> {
-        let Received { answer, traffic_bytes } = self.local.node.ask(self.peer, verb).await?;
+        self.ask_owner(self.peer, verb).await
+    }
+
+    async fn ask_owner<T, V>(&mut self, owner: NodeId, verb: &V) -> Result<T, CompareError>
+    where
+        V: Verb<Answer = Result<T, Refused>>,
+    {
+        let Received { answer, traffic_bytes } = self.local.node.ask(owner, verb).await?;
         self.findings.totals.traffic_bytes += traffic_bytes;
         Ok(answer?)
     }

@@ -14,7 +14,7 @@ use futures::future::join;
 use kula_lattice::Partition;
 use kula_storage::engine::{RangeHash, sstable::TokenSpan};
 use kula_types::{DecoratedKey, Mono, Token};
-use kula_wire::verbs::repair::{HashRanges, KeyList, KeyRange, ListKeys, Refused, Tokens};
+use kula_wire::verbs::repair::{HashRanges, KeyList, KeyRange, ListKeys, OfCopy, Refused, Tokens};
 use std::{collections::BTreeMap, ops::ControlFlow};
 
 /// Estimates from the peer's answers so far. A wrong estimate costs only bytes.
@@ -142,7 +142,13 @@ impl Exchange<'_> {
         let asked: Vec<TokenSpan> = queue.iter().take(count).copied().collect();
         let ranges = asked.iter().map(|&TokenSpan { first, last }| Tokens { first, last }).collect();
         let (local, request) = (self.local, HashRanges { scope: self.local.scope, ranges, are_roots });
-        let (answer, ()) = join(self.ask_about_data(request), read_ahead(local, &asked, are_roots)).await;
+        let ask = async {
+            match local.is_of_copy && local.node.ring().hashes_copies() {
+                true => self.ask(&OfCopy(request)).await,
+                false => self.ask_about_data(request).await,
+            }
+        };
+        let (answer, ()) = join(ask, read_ahead(local, &asked, are_roots)).await;
         let hashes = answer?.hashes;
         check_count(hashes.len(), asked.len())?;
         let (mut rests, mut differing, mut unknown) = (Vec::new(), Vec::new(), Vec::new());

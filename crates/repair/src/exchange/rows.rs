@@ -18,11 +18,22 @@ use kula_lattice::{
     Join, Partition,
     codec::{Input, decode_partition},
 };
-use kula_types::{ClusteringKey, DecoratedKey};
+use kula_types::{ClusteringKey, DecoratedKey, NodeId};
 use kula_wire::{
     Blob,
     verbs::repair::{FetchRows, FetchedRange, FetchedRanges, Push, Recent, RowRange},
 };
+
+/// The beginning of a range of rows at this node and at the peer, both in normal form.
+pub(super) struct Pair {
+    pub rows: Rows,
+    /// Start of the rows that are left for a later step.
+    pub rest: Option<ClusteringKey>,
+    pub mine: Partition,
+    pub theirs: Partition,
+    /// The rows of the other owners, if they were asked, and tombstones for this node's sealed values that all owners lack.
+    pub of_other_owners: Partition,
+}
 
 impl Exchange<'_> {
     /// Fetches the first ranges of rows, reads them here, and gives each node what it lacks of their join.
@@ -32,31 +43,17 @@ impl Exchange<'_> {
         let data = self.data_of_transfer();
         let count = if self.walk.whole_transfers > 0 { self.walk.whole_transfers } else { usize::MAX };
         let asked: Vec<Rows> = self.walk.transfers.iter().take(self.retries.batch.min(count)).cloned().collect();
-        let fetched =
-            self.fetch(data, FetchRows { scope, ranges: asked.iter().map(range_of).collect(), skip_parts: 0 }).await?;
-        check_count(fetched.ranges.len(), asked.len())?;
-        let (mut for_me, mut for_them, mut rests) = (Vec::new(), Vec::new(), Vec::new());
-        let (mut done, mut differences, mut peer_behind_count) = (0, 0, self.guesses.peer_behind_count);
-        let (mut of_peer, mut covered, mut whole) = (Vec::new(), Vec::new(), Vec::new());
-        for (rows, range) in asked.iter().zip(fetched.ranges) {
-            let theirs = self.assemble(data, rows, range).await?;
-            covered.push(Rows { to: theirs.rest.clone().or(rows.to.clone()), ..rows.clone() });
-            let is_large = theirs.partition.heap_bytes() > limits::PART_BYTES;
-            of_peer.push(theirs);
-            // A peer could otherwise make this node hold many rows of `limits::SPLIT_BYTES_MAX`.
-            if is_large {
-                break;
-            }
+        let mut pairs = self.read_pairs(data, asked).await?;
+        // A node that compares only unsealed parts has all its sealed data, and so no value whose tombstone it has lost.
+        if let Some(sealed) = self.stale_below().filter(|_| data == Data::All) {
+            self.judge_sealed(sealed, &mut pairs).await?;
         }
-        // Twice the peer's bound, so that fetched rows are seldom left over.
-        let own = self.local.for_transfer(data).parts(&covered, 2 * limits::ROWS_BYTES).await?;
-        for ((rows, theirs), mine) in asked.into_iter().zip(of_peer).zip(own) {
-            let rest = mine.rest.or(theirs.rest);
-            let (mine, theirs) = (mine.partition, theirs.partition.clip(&rows.slice_before(rest.as_ref())));
-            let theirs = theirs.normal(floor);
+        let (mut for_me, mut for_them, mut rests, mut whole) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        let (mut done, mut differences, mut peer_behind_count) = (0, 0, self.guesses.peer_behind_count);
+        for Pair { rows, rest, mine, theirs, of_other_owners } in pairs {
             let mut joined = mine.clone();
             joined.join(theirs.clone());
-            joined.join(self.purged_tombstones(&mine, &theirs));
+            joined.join(of_other_owners);
             let joined = joined.normal(floor);
             let i_lack = lacking(&joined, &mine);
             let mut they_lack = lacking(&joined, &theirs).filter(|_| self.direction == Direction::Both);
@@ -65,8 +62,7 @@ impl Exchange<'_> {
             }
             if data != Data::All && i_lack.iter().chain(&they_lack).any(|delta| self.needs_whole_rows(&rows.key, delta))
             {
-                let part = Rows { to: rest.clone().or(rows.to.clone()), ..rows.clone() };
-                let again = differing_rows(part, &mine, &theirs);
+                let again = differing_rows(rows.before(rest.as_ref()), &mine, &theirs);
                 self.credit.earn(2 * again.len() as u64);
                 whole.extend(again);
                 rests.extend(rest.map(|from| Rows { from, ..rows }));
@@ -94,6 +90,44 @@ impl Exchange<'_> {
         Ok(())
     }
 
+    /// The first of these ranges, as far as both nodes have read them.
+    async fn read_pairs(&mut self, data: Data, asked: Vec<Rows>) -> Result<Vec<Pair>, CompareError> {
+        let of_peer = self.fetch_parts(self.peer, data, &asked).await?;
+        let covered =
+            Vec::from_iter(asked.iter().zip(&of_peer).map(|(rows, theirs)| rows.before(theirs.rest.as_ref())));
+        // Twice the peer's bound, so that fetched rows are seldom left over.
+        let own = self.local.for_transfer(data).parts(&covered, 2 * limits::ROWS_BYTES).await?;
+        let pair = |((rows, theirs), mine): ((Rows, Part), Part)| {
+            let rest = mine.rest.or(theirs.rest);
+            let theirs = theirs.partition.clip(&rows.slice_before(rest.as_ref())).normal(self.local.floor());
+            Pair { rows, rest, mine: mine.partition, theirs, of_other_owners: Partition::default() }
+        };
+        Ok(asked.into_iter().zip(of_peer).zip(own).map(pair).collect())
+    }
+
+    /// The beginnings of the first of these ranges at an owner: at least one.
+    pub(super) async fn fetch_parts(
+        &mut self,
+        owner: NodeId,
+        data: Data,
+        asked: &[Rows],
+    ) -> Result<Vec<Part>, CompareError> {
+        let request =
+            FetchRows { scope: self.local.scope, ranges: asked.iter().map(range_of).collect(), skip_parts: 0 };
+        let (fetched, mut parts) = (self.fetch(owner, data, request).await?, Vec::new());
+        check_count(fetched.ranges.len(), asked.len())?;
+        for (rows, range) in asked.iter().zip(fetched.ranges) {
+            let part = self.assemble(owner, data, rows, range).await?;
+            let is_large = part.partition.heap_bytes() > limits::PART_BYTES;
+            parts.push(part);
+            // A peer could otherwise make this node hold many rows of `limits::SPLIT_BYTES_MAX`.
+            if is_large {
+                break;
+            }
+        }
+        Ok(parts)
+    }
+
     /// The part of the first rows that is fetched. A bucket has single rows with dots, which would all be fetched twice.
     fn data_of_transfer(&self) -> Data {
         let (node, id) = (self.local.node, self.local.scope.table);
@@ -112,8 +146,11 @@ impl Exchange<'_> {
         extent.dots || purged.zip(extent.lowest).is_some_and(|(purged, lowest)| lowest <= purged.date)
     }
 
-    async fn fetch(&mut self, data: Data, verb: FetchRows) -> Result<FetchedRanges, CompareError> {
-        if data == Data::All { self.ask(&verb).await } else { self.ask(&Recent { since: None, verb }).await }
+    async fn fetch(&mut self, owner: NodeId, data: Data, verb: FetchRows) -> Result<FetchedRanges, CompareError> {
+        match data == Data::All {
+            true => self.ask_owner(owner, &verb).await,
+            false => self.ask_owner(owner, &Recent { since: None, verb }).await,
+        }
     }
 
     /// Sends whole partitions without a fetch of the peer's versions.
@@ -128,11 +165,6 @@ impl Exchange<'_> {
         self.findings.totals.differences += count;
         self.credit.earn(count);
         Ok(())
-    }
-
-    /// The tombstones that this node has lost and the peer has purged.
-    fn purged_tombstones(&self, mine: &Partition, theirs: &Partition) -> Partition {
-        self.stale_below().map_or_else(Partition::default, |sealed| mine.tombstones_for_stale(theirs, sealed))
     }
 
     async fn store(&mut self, for_me: Vec<Bytes>, for_them: Vec<Bytes>) -> Result<(), CompareError> {
@@ -154,7 +186,13 @@ impl Exchange<'_> {
     }
 
     /// Joins the parts of a fetched range, and asks for those that did not fit the answer.
-    async fn assemble(&mut self, data: Data, rows: &Rows, mut range: FetchedRange) -> Result<Part, CompareError> {
+    async fn assemble(
+        &mut self,
+        owner: NodeId,
+        data: Data,
+        rows: &Rows,
+        mut range: FetchedRange,
+    ) -> Result<Part, CompareError> {
         let (split, rest) = (range.split, range.rest.take().map(|rest| ClusteringKey(rest.0)));
         if rest.as_ref().is_some_and(|rest| !rows.is_inside(rest)) {
             return Err(CompareError::Invalid);
@@ -173,7 +211,7 @@ impl Exchange<'_> {
                 return Err(CompareError::Invalid);
             }
             let request = FetchRows { scope: self.local.scope, ranges: vec![range_of(rows)], skip_parts: parts };
-            range = self.fetch(data, request).await?.ranges.pop().ok_or(CompareError::Invalid)?;
+            range = self.fetch(owner, data, request).await?.ranges.pop().ok_or(CompareError::Invalid)?;
             if range.split != split {
                 // The rows were written to meanwhile, so the step begins again.
                 return Err(CompareError::Storage);

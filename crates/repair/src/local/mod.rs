@@ -24,6 +24,8 @@ pub struct Local<'a> {
     pub scope: Scope,
     pub incomplete: IncompleteReads,
     pub priority: Priority,
+    /// Whether the reads check a copy of SSTables, which has kept `streaming.rate`. `repair.budget` does not count those.
+    pub is_of_copy: bool,
     /// Whether reads include the purged tombstones that are still on disk.
     pub is_unpurged: bool,
     pub data: Data,
@@ -119,6 +121,11 @@ impl Rows {
         Rows { key, from: ClusteringKey::default(), to: None }
     }
 
+    /// These rows before `rest`, or all of them.
+    pub fn before(&self, rest: Option<&ClusteringKey>) -> Rows {
+        Rows { to: rest.or(self.to.as_ref()).cloned(), ..self.clone() }
+    }
+
     /// The slice of these rows before `rest`, or all of them.
     pub fn slice_before(&self, rest: Option<&ClusteringKey>) -> Slice {
         let to = rest.or(self.to.as_ref()).cloned();
@@ -140,7 +147,16 @@ impl<'a> Local<'a> {
 
     pub fn within(node: &'a Node, scope: Scope) -> Self {
         let (incomplete, priority) = (IncompleteReads::Refused, Priority::Urgent);
-        Local { node, scope, incomplete, priority, is_unpurged: false, data: Data::All, closed: None }
+        Local {
+            node,
+            scope,
+            incomplete,
+            priority,
+            is_of_copy: false,
+            is_unpurged: false,
+            data: Data::All,
+            closed: None,
+        }
     }
 
     /// The horizon below which data is left out.

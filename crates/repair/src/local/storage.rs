@@ -46,7 +46,7 @@ impl Local<'_> {
         let is_busy = load == Load::Hashing && bytes >= limits::BUSY_READ_BYTES;
         let busy = if is_busy { node.now.get().since(began) } else { Duration::ZERO };
         if self.priority != Priority::Unmetered {
-            node.spend(began, bytes, busy).await;
+            node.spend(began, if self.is_of_copy { 0 } else { bytes }, busy).await;
         }
         self.yield_to_clients(bytes as u64 / limits::READS_PER_STORE).await;
         if self.priority == Priority::Background && node.is_round_behind() && node.closed.borrow().is_reading_ranges() {

@@ -35,7 +35,7 @@ pub mod words;
 pub use clock_watch::ClockWatch;
 pub use layout::Layout;
 pub use leader::Job;
-pub use member::{check_foreign_data, take_step};
+pub use member::{check_foreign_data, restoring_tables, take_step};
 
 use crate::{limits, pass::has_anti_entropy};
 use kula_placement::Ring;

@@ -405,6 +405,7 @@ impl Cluster {
             Effect::ListSstables { shard, reply } => {
                 reply.send(self.members[member].shards[usize::from(shard)].shard().live().to_vec());
             }
+            Effect::FindCeiling { shard, range, reply } => reply.send(range.ceiling(&self.members[member].disk, shard)),
             Effect::Copy { piece, reply, .. } => self.pieces.push((piece, reply)),
             Effect::CaughtUp { target } => self.members[member].caught_up.push(target),
             Effect::DrainRequests { reply } | Effect::SettleReplicas { reply } => reply.send(true),

@@ -12,6 +12,7 @@ mod late;
 mod lies;
 mod rounds;
 mod sealed;
+mod short;
 
 use crate::CompareError;
 use cluster::{Cluster, at, id, position, put};

@@ -8,7 +8,7 @@ mod inbound;
 pub(crate) mod released;
 
 use crate::{
-    Adopt, GuestWrite, ReplicaRequest, SchemaCommands, SchemaState,
+    Adopt, GuestWrite, ReplicaRequest, Restoring, SchemaCommands, SchemaState,
     copies::{self, Compared},
     guest::with_ended_guests,
     limits,
@@ -48,6 +48,7 @@ pub struct ReplicaActor {
     ring: RingHandle,
     schema: SchemaHandle,
     schema_state: Snapshot<SchemaState>,
+    restoring: Snapshot<Restoring>,
     clock: Arc<dyn Clock>,
     shard: ActorRef<ShardActor>,
     /// Handles to all shards, for reads of token ranges.
@@ -92,6 +93,7 @@ pub struct Replicas {
     shards: Arc<[ActorRef<ShardActor>]>,
     shard_of: ShardOf,
     schema_state: Snapshot<SchemaState>,
+    restoring: Snapshot<Restoring>,
     catalog: ActorRef<CatalogActor>,
     votes: Arc<OnceLock<Box<dyn Votes>>>,
     /// Dropped tables whose files stay until they are in a snapshot.
@@ -113,10 +115,11 @@ pub fn spawn_with(spawn: Spawn, more_inbound: Vec<ActorThread>, registry: &Regis
     let shard_of: ShardOf = Arc::new(move |token| usize::from(sharding.shard_of(token)));
     let metrics = Metrics::new(registry);
     let schema_state: Snapshot<SchemaState> = Snapshot::new(Arc::default());
+    let restoring: Snapshot<Restoring> = Snapshot::new(Arc::default());
     let mailbox = MailboxConfig { cap: limits::MAILBOX };
     let beside = |(index, (thread, shard)): (usize, (ActorThread, ActorRef<ShardActor>))| {
         let path: Arc<str> = format!("replica/{index}").into();
-        let (ring, schema, metrics) = (ring.clone(), schema.clone(), metrics.clone());
+        let (ring, schema, metrics, restoring) = (ring.clone(), schema.clone(), metrics.clone(), restoring.clone());
         let (clock, schema_state, log) = (Arc::clone(&clock), schema_state.clone(), log.clone());
         let (ring_actor, catalog_actor, storage) = (ring_actor.clone(), catalog_actor.clone(), storage.clone());
         let (shard_of, name, handoff) = (Arc::clone(&shard_of), Arc::clone(&path), handoff.clone());
@@ -125,6 +128,7 @@ pub fn spawn_with(spawn: Spawn, more_inbound: Vec<ActorThread>, registry: &Regis
             ring: ring.clone(),
             schema: schema.clone(),
             schema_state: schema_state.clone(),
+            restoring: restoring.clone(),
             clock: Arc::clone(&clock),
             shard: shard.clone(),
             storage: storage.clone(),
@@ -144,6 +148,7 @@ pub fn spawn_with(spawn: Spawn, more_inbound: Vec<ActorThread>, registry: &Regis
         shards: storage.shards.into(),
         shard_of,
         schema_state,
+        restoring,
         catalog: catalog_actor.clone(),
         votes: Arc::default(),
         spared: Arc::default(),
@@ -250,6 +255,11 @@ impl Replicas {
         assert!(self.votes.set(votes).is_ok(), "a node has one Paxos state");
     }
 
+    /// The restores that this node has not finished. Only repair stores a new value.
+    pub fn restoring(&self) -> &Snapshot<Restoring> {
+        &self.restoring
+    }
+
     /// The latest `set_schema_state`.
     pub fn schema_state(&self) -> SchemaState {
         **self.schema_state.peek()
@@ -273,7 +283,8 @@ impl ReplicaActor {
     ) -> T {
         let schema_state = **self.schema_state.peek();
         let (ring, schema, guests) = (self.ring.peek(), self.schema.peek(), self.guests.peek());
-        let view = View { now: self.clock.mono(), ring: &ring, schema: &schema, schema_state, guests: &guests };
+        let (now, restoring) = (self.clock.mono(), self.restoring.peek());
+        let view = View { now, ring: &ring, schema: &schema, schema_state, guests: &guests, restoring: &restoring };
         ctx.after_drain(Self::flush);
         event(&mut self.machine, view, &mut self.effects)
     }

@@ -9,7 +9,7 @@ use kula_clock::Clock;
 use kula_disk::{Disk, SimDisk};
 use kula_lattice::Mutation;
 use kula_placement::Ring;
-use kula_replica::{Adopt, ReplicaBatch, ReplicaRequest};
+use kula_replica::{Adopt, ReplicaBatch, ReplicaRequest, Restoring};
 use kula_resources::{Buffer, Memory};
 use kula_schema::Schema;
 use kula_storage::{
@@ -62,6 +62,7 @@ struct PostingHost {
     memory: Memory,
     /// The ring and the schema of the current step.
     catalog: RefCell<(Arc<Ring>, Arc<Schema>)>,
+    restoring: RefCell<Arc<Restoring>>,
 }
 
 struct Wakes(Post);
@@ -80,16 +81,25 @@ impl From<MoveEvent> for Message {
 
 impl Process {
     fn moves(&mut self) -> &mut Moves {
-        let catalog = (self.ring.clone(), self.schema.clone());
+        let (catalog, restoring) = ((self.ring.clone(), self.schema.clone()), self.restoring());
         let moves = self.moves.get_or_insert_with(|| {
             let (post, clock, disk) = (self.post.clone(), self.clock.clone(), self.storage.disk.clone());
             let (me, sharding, memory) = (self.node, self.sharding, Memory::default());
-            let host =
-                Rc::new(PostingHost { me, post, clock, disk, sharding, memory, catalog: catalog.clone().into() });
+            let host = Rc::new(PostingHost {
+                me,
+                post,
+                clock,
+                disk,
+                sharding,
+                memory,
+                catalog: catalog.clone().into(),
+                restoring: RefCell::default(),
+            });
             let waker = Arc::new(Wakes(self.post.clone())).into();
             Moves { offers: Offers::new(host.clone()), host, tasks: FuturesUnordered::new(), waker }
         });
         moves.host.catalog.replace(catalog);
+        moves.host.restoring.replace(restoring);
         moves
     }
 
@@ -213,6 +223,10 @@ impl Host for PostingHost {
 
     fn schema(&self) -> Arc<Schema> {
         self.catalog.borrow().1.clone()
+    }
+
+    fn restoring(&self) -> Arc<Restoring> {
+        self.restoring.borrow().clone()
     }
 
     fn disk(&self) -> Arc<dyn Disk> {

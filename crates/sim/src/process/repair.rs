@@ -40,6 +40,10 @@ impl Process {
         effects.into_iter().for_each(|effect| self.repair_effect(effect, step));
     }
 
+    pub fn restoring(&self) -> std::sync::Arc<kula_replica::Restoring> {
+        self.repair.as_ref().map(|repair| repair.restoring()).unwrap_or_default()
+    }
+
     fn repair_effect(&mut self, effect: Effect, step: &mut Step) {
         match effect {
             Effect::Ask { to, verb, body, deadline, reply } => {
@@ -56,6 +60,7 @@ impl Process {
                 let request = Box::new(super::moves::ShardMove::Request(kula_storage::MoveRequest::List { reply }));
                 step.later.push((0, Message::ShardMove { shard: usize::from(shard), request }));
             }
+            Effect::FindCeiling { shard, range, reply } => reply.send(range.ceiling(&self.storage.disk, shard)),
             Effect::Copy { piece, control, reply } => self.copy_piece(piece, control, reply),
             Effect::Apply { shard, requests } => {
                 step.later.push((0, Message::Replica { shard: usize::from(shard), batch: ReplicaBatch { requests } }));

@@ -21,7 +21,8 @@ impl Process {
         let (ring, schema) = (Arc::clone(&self.ring), Arc::clone(&self.schema));
         let guests = self.handoff.service.dispatcher.guests().clone();
         let schema_state = self.repair.as_ref().map(|repair| repair.schema_state()).unwrap_or_default();
-        let view = View { now: self.now(), ring: &ring, schema: &schema, schema_state, guests: &guests };
+        let restoring = &self.restoring();
+        let view = View { now: self.now(), ring: &ring, schema: &schema, schema_state, guests: &guests, restoring };
         let mut effects = Effects::default();
         self.replicas[shard].step(view, ReplicaBatch { requests }, &mut effects);
         effects.answer();

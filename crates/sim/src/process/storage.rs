@@ -228,6 +228,9 @@ impl Process {
         if let Some(wait) = self.storage.stall(self.now()) {
             return step.later.push((wait, Message::LeaseTick));
         }
+        if self.ring.records_shards() {
+            self.identity.record_shards();
+        }
         let renewed = renew_identity(&mut self.identity, &self.hlc, &self.peers.ages, &*self.time);
         if let Ok(true) = renewed {
             self.post.seen(Observation::AgesStored);

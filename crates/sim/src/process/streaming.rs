@@ -14,7 +14,7 @@ use kula_streaming::{
     limits,
     machine::{Effect, Event, Machine, View},
     source::Within,
-    sstables::{Copied, Failure},
+    sstables::{CompareCopy, Copied, Failure},
 };
 use kula_transport::{Inbound, LinkState, Outbound, TransportError};
 use kula_types::{Actor, NodeId};
@@ -44,6 +44,7 @@ impl From<Event> for Message {
 impl Process {
     pub(super) fn streaming(&mut self, event: Event, step: &mut Step) {
         self.streaming.machine.votes_moved_through = self.votes_moved_through();
+        self.streaming.machine.restoring = self.restoring();
         let hints = self.hint_counts();
         let (peers, membership, schema) = (&self.peers, &self.membership, Arc::clone(&self.schema));
         let view = View {
@@ -115,6 +116,17 @@ impl Process {
                     post.message(Event::Intake(intake::Event::Copied { ticket, failure }));
                 });
                 self.copy_piece(piece, control, reply);
+            }
+            Effect::Compare { ticket, piece, control } => {
+                let reply = Reply::new(move |outcome: Result<_, Lost>| {
+                    let outcome = outcome.unwrap_or(Err(String::new()));
+                    post.message(Event::Intake(intake::Event::Compared { ticket, outcome }));
+                });
+                match self.repair {
+                    Some(_) => self
+                        .repair(kula_repair::machine::Event::CompareCopy(CompareCopy { piece, control, reply }), step),
+                    None => reply.send(Ok(())),
+                }
             }
             Effect::Apply { ticket, rows, ring_version } => {
                 step.outs.push(Out::Observation(Observation::Streamed { rows: rows.len() as u64 }));

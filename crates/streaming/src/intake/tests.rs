@@ -141,7 +141,9 @@ fn fetch_pages(intake: &mut Intake, disk: &SimDisk, pages: u64, is_killed: impl 
     while let Some(event) = events.pop_front().filter(|_| !is_killed(sent)) {
         now += 1;
         events.extend(step(intake, now, event).into_iter().map(|effect| match effect {
-            Effect::AskSizes { .. } | Effect::Copy { .. } => panic!("this intake moves only rows"),
+            Effect::AskSizes { .. } | Effect::Copy { .. } | Effect::Compare { .. } => {
+                panic!("this intake moves only rows")
+            }
             Effect::Fetch { ticket, fetch, .. } => {
                 sent += 1;
                 let number = 1 + fetch.after.map_or(0, |after| after.token.0.abs_diff(fetch.first.0));

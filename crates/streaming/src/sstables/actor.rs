@@ -6,7 +6,8 @@ use actix::prelude::{Actor, ActorFutureExt, AsyncContext, Handler, WrapFuture};
 use bytes::Bytes;
 use futures::future::LocalBoxFuture;
 use kula_actor::{
-    ActorRef, ActorThread, ChildSpec, KulaContext, MailboxConfig, Message, OnPanic, Reply, child, supervised,
+    ActorRef, ActorThread, ChildSpec, KulaContext, MailboxConfig, Message, OnPanic, Reply, Subscriber, child,
+    supervised,
 };
 use kula_disk::Disk;
 use kula_placement::Ring;
@@ -16,14 +17,29 @@ use kula_schema::Schema;
 use kula_storage::{Flush, MoveRequest, engine::Sharding};
 use kula_types::{Mono, NodeId};
 use kula_wire::Lane;
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 /// The handle of a node's movers.
 #[derive(Clone)]
 pub struct Movers {
     /// Each mover, and a value of which each of its unfinished pieces has a reference.
     movers: Arc<[(ActorRef<MoverActor>, Arc<()>)]>,
+    /// Repair, which is a layer above this crate.
+    comparer: Arc<OnceLock<Subscriber<CompareCopy>>>,
     pub rules: PieceRules,
+}
+
+/// Compares an adopted piece with a second whole owner, because its sealed data was read from one source. The error is the
+/// cause for operators.
+#[derive(Debug, Message)]
+#[rtype(result = "()")]
+pub struct CompareCopy {
+    pub piece: Piece,
+    pub control: Arc<Control>,
+    pub reply: Reply<Result<(), String>>,
 }
 
 struct MoverActor {
@@ -51,10 +67,20 @@ pub fn spawn_movers(parts: &Spawn, threads: Vec<ActorThread>, rules: PieceRules)
         ((handle, Arc::default()), child)
     };
     let (movers, children): (Vec<_>, Vec<_>) = threads.into_iter().enumerate().map(mover).unzip();
-    (Movers { movers: movers.into(), rules }, children)
+    (Movers { movers: movers.into(), comparer: Arc::default(), rules }, children)
 }
 
 impl Movers {
+    /// Sets the actor that compares pieces, before the actors run.
+    pub fn compare_by(&self, comparer: Subscriber<CompareCopy>) {
+        assert!(self.comparer.set(comparer).is_ok(), "a node has one repair");
+    }
+
+    /// The reply is dropped if repair is overloaded or stops.
+    pub(crate) fn compare(&self, compare: CompareCopy) {
+        drop(self.comparer.get().map(|comparer| comparer.publish(compare)));
+    }
+
     /// Gives a piece to the mover with the least to do. The reply is dropped if that one is overloaded or stops.
     pub fn copy(&self, piece: Piece, control: Arc<Control>, reply: Reply<Result<Copied, Failure>>) {
         let Some((mover, pieces)) = self.movers.iter().min_by_key(|(_, pieces)| Arc::strong_count(pieces)) else {
@@ -112,6 +138,10 @@ impl Host for NodeHost {
 
     fn schema(&self) -> Arc<Schema> {
         self.0.schema.load()
+    }
+
+    fn restoring(&self) -> Arc<kula_replica::Restoring> {
+        self.0.replicas.restoring().load()
     }
 
     fn disk(&self) -> Arc<dyn Disk> {

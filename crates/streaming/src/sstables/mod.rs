@@ -18,7 +18,7 @@ mod sources;
 mod tests;
 
 pub(crate) use actor::NodeHost;
-pub use actor::{Movers, spawn_movers};
+pub use actor::{CompareCopy, Movers, spawn_movers};
 pub use copy::copy;
 pub use offers::Offers;
 pub use sizes::{PieceRules, bytes_within, divide};
@@ -28,13 +28,14 @@ use futures::future::LocalBoxFuture;
 use kula_actor::Reply;
 use kula_disk::Disk;
 use kula_placement::Ring;
-use kula_replica::{Adopt, ReplicaRequest};
+use kula_replica::{Adopt, ReplicaRequest, Restoring};
 use kula_resources::Buffer;
 use kula_schema::Schema;
 use kula_storage::{Flush, MoveRequest, engine::Sharding};
 use kula_types::{Mono, NodeId, TableId, Timestamp, TokenSet, TokenSpan};
 use kula_wire::{Lane, Verb};
 use std::{
+    collections::BTreeMap,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
@@ -49,6 +50,7 @@ pub trait Host {
     fn sleep(&self, time: Duration) -> LocalBoxFuture<'static, ()>;
     fn ring(&self) -> Arc<Ring>;
     fn schema(&self) -> Arc<Schema>;
+    fn restoring(&self) -> Arc<Restoring>;
     fn disk(&self) -> Arc<dyn Disk>;
     fn sharding(&self) -> Sharding;
     /// Sends an encoded verb to a peer. The reply is dropped if there is no answer in time.
@@ -135,6 +137,15 @@ impl Piece {
         self.ranges.iter().map(|range| range.tokens).collect()
     }
 
+    /// The tokens whose sealed data was read from one of several sources, by that source.
+    pub fn read_alone(&self) -> BTreeMap<NodeId, TokenSet> {
+        let mut spans = BTreeMap::<NodeId, Vec<TokenSpan>>::new();
+        for range in self.ranges.iter().filter(|range| range.sources.len() > 1) {
+            spans.entry(range.sources[0]).or_default().push(range.tokens);
+        }
+        spans.into_iter().map(|(source, spans)| (source, spans.into_iter().collect())).collect()
+    }
+
     /// Takes out the ring partitions that have any of these tokens; everything if that leaves the piece as it is.
     pub fn leave_out(&mut self, ring: &Ring, tokens: &TokenSet) {
         let partitions = tokens.spans().iter().flat_map(|span| ring.partition(span.first)..=ring.partition(span.last));
@@ -164,8 +175,12 @@ impl Control {
         self.received_bytes.load(Relaxed)
     }
 
+    pub fn is_cancelled(&self) -> bool {
+        self.is_cancelled.load(Relaxed)
+    }
+
     fn check(&self) -> Result<(), Failure> {
-        if self.is_cancelled.load(Relaxed) { Err(Failure::silent()) } else { Ok(()) }
+        if self.is_cancelled() { Err(Failure::silent()) } else { Ok(()) }
     }
 }
 

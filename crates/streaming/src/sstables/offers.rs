@@ -144,7 +144,7 @@ impl Offers {
         if is_refused() {
             return Err(Opened::NotYet);
         }
-        let of_schema = schema.table(table).filter(|it| !it.has_restore_missed_by(host.me())).ok_or_else(all)?;
+        let of_schema = schema.table(table).filter(|it| host.restoring().is_source(it, host.me())).ok_or_else(all)?;
         let unavailable: TokenSet = of_shards.iter().flat_map(|it| it.unavailable.spans()).copied().collect();
         if !unavailable.is_empty() {
             return Err(Opened::Unavailable(unavailable));

@@ -26,7 +26,7 @@ pub(crate) struct Schedule {
     partitions: BTreeMap<u32, Moving>,
     sizing: Option<Sizing>,
     queued: VecDeque<Planned>,
-    running: BTreeMap<Ticket, (Planned, Arc<Control>)>,
+    running: BTreeMap<Ticket, Running>,
     /// Numbers of this schedule's tickets, which never meet those of pages.
     tickets: u64,
 }
@@ -78,6 +78,15 @@ struct Planned {
     ranges: Vec<Range>,
 }
 
+/// A piece that is being copied, or compared with a second owner after that.
+struct Running {
+    planned: Planned,
+    piece: Piece,
+    control: Arc<Control>,
+    /// The time at which the comparison begins or is repeated; None while the piece waits for an answer.
+    compares_at: Option<Mono>,
+}
+
 impl Moving {
     fn new(since: u64) -> Moving {
         let (copied, by_rows, faulty) = Default::default();
@@ -116,7 +125,7 @@ impl Schedule {
         }
         let is_over =
             |it: &Planned| is_paused || it.ranges.iter().any(|it| wanted.get(&it.partition) != Some(&it.since));
-        self.running.values().filter(|(planned, _)| is_over(planned)).for_each(|(_, control)| control.cancel());
+        self.running.values().filter(|it| is_over(&it.planned)).for_each(|it| it.control.cancel());
         let (over, queued): (VecDeque<_>, _) = self.queued.drain(..).partition(is_over);
         self.queued = queued;
         over.iter().for_each(|planned| self.retry(planned, Mono::default()));
@@ -158,7 +167,7 @@ impl Schedule {
 
     /// Bytes that the running pieces have received.
     pub fn running_bytes(&self) -> u64 {
-        self.running.values().map(|(_, control)| control.received_bytes()).sum()
+        self.running.values().map(|it| it.control.received_bytes()).sum()
     }
 
     /// The partitions that should be planned now. None while the threads have work, so that the next pieces are large.
@@ -255,14 +264,33 @@ impl Schedule {
                 whole_bytes_min: rules.whole_bytes_min(),
             };
             let (ticket, control) = (self.ticket(), Arc::<Control>::default());
-            effects.push(Effect::Copy { ticket, piece, control: control.clone() });
-            self.running.insert(ticket, (planned, control));
+            effects.push(Effect::Copy { ticket, piece: piece.clone(), control: control.clone() });
+            self.running.insert(ticket, Running { planned, piece, control, compares_at: None });
         }
+    }
+
+    /// Plans the comparison of an adopted piece with a second owner. Returns false if it needs none.
+    pub fn compare_at(&mut self, at: Mono, ticket: Ticket) -> bool {
+        let running = self.running.get_mut(&ticket).filter(|it| !it.piece.read_alone().is_empty());
+        running.map(|running| running.compares_at = Some(at)).is_some()
+    }
+
+    /// Starts the comparisons that are due. A cancelled piece ends without one, and is copied again if it is still wanted.
+    pub fn start_comparisons(&mut self, now: Mono, effects: &mut Vec<Effect>) {
+        let mut cancelled = Vec::new();
+        for (&ticket, Running { piece, control, compares_at, .. }) in &mut self.running {
+            match compares_at.take_if(|at| *at <= now) {
+                Some(_) if control.is_cancelled() => cancelled.push(ticket),
+                Some(_) => effects.push(Effect::Compare { ticket, piece: piece.clone(), control: control.clone() }),
+                None => {}
+            }
+        }
+        cancelled.into_iter().for_each(|ticket| _ = self.ended(now, ticket, Some(&Failure::silent())));
     }
 
     /// Takes the end of a piece. Returns the bytes that it has received.
     pub fn ended(&mut self, now: Mono, ticket: Ticket, failure: Option<&Failure>) -> u64 {
-        let Some((planned, control)) = self.running.remove(&ticket) else { return 0 };
+        let Some(Running { planned, control, .. }) = self.running.remove(&ticket) else { return 0 };
         match failure {
             None => {
                 for range in &planned.ranges {
@@ -296,7 +324,7 @@ impl Schedule {
 
     /// Moves the partitions on that have no piece left.
     fn end_copying(&mut self) {
-        let planned = self.queued.iter().chain(self.running.values().map(|(planned, _)| planned));
+        let planned = self.queued.iter().chain(self.running.values().map(|it| &it.planned));
         let busy = BTreeSet::from_iter(planned.flat_map(|it| &it.ranges).map(|range| (range.partition, range.since)));
         for (_, moving) in self.partitions.iter_mut().filter(|(partition, it)| !busy.contains(&(**partition, it.since)))
         {
@@ -318,7 +346,7 @@ impl Schedule {
 
 impl Drop for Schedule {
     fn drop(&mut self) {
-        self.running.values().for_each(|(_, control)| control.cancel());
+        self.running.values().for_each(|it| it.control.cancel());
     }
 }
 

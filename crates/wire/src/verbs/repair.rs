@@ -224,6 +224,11 @@ pub struct Recent<V> {
     pub verb: V,
 }
 
+/// The same question about data that the sender has just copied from another owner. The copy has kept `streaming.rate`, so the
+/// reads for the answer do not count towards `repair.budget`. From cluster format 8 on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OfCopy<V>(pub V);
+
 /// Has the receiver forget the hashes that it keeps of these tokens in all tables, so that the next question about them reads
 /// the data. From cluster format 7 on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -278,4 +283,5 @@ verbs! {
     Recent<HashRows> = 0x0932, "hash_recent_rows", Result<ChunkHashes, Refused>;
     Recent<FetchRows> = 0x0933, "fetch_recent_rows", Result<FetchedRanges, Refused>;
     ForgetHashes = 0x0934, "forget_hashes", ();
+    OfCopy<HashRanges> = 0x0935, "hash_copied_ranges", Result<RangeHashes, Refused>;
 }

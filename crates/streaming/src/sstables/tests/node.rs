@@ -187,6 +187,10 @@ impl Node {
 }
 
 impl Host for Node {
+    fn restoring(&self) -> Arc<kula_replica::Restoring> {
+        Arc::default()
+    }
+
     fn me(&self) -> NodeId {
         self.id
     }
