@@ -10,7 +10,7 @@ suite_rack() { target/debug/kula-drill --kula "$binary" --rack-outage --seed "$s
 suite epilogue main binary "the drill's episodes, and their mutants"
 suite_epilogue() {
     target/debug/kula-drill --kula "$binary" --epilogue --seed "$seed"
-    for mutant in DriversGetShortPages MinorityRemovesData FutureTombstoneHides ReplayStaysLocal; do
+    for mutant in DriversGetShortPages MinorityRemovesData RemovalIgnoresQuorums MinorityChangesSchema FutureTombstoneHides ReplayStaysLocal; do
         target/debug/kula-drill --kula target/debug/kula --mutant $mutant
     done
 }

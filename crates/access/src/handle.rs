@@ -27,7 +27,7 @@ pub struct Access(Arc<Parts>);
 /// Passes an event to the audit.
 pub type Report = Box<dyn Fn(&CommandDone) + Send + Sync>;
 
-/// Finds out whether more than half of the members have this node's schema.
+/// Finds out whether a creation would be judged by the schema of more than half of the members.
 pub type HasSchemaOfMajority = Box<dyn Fn() -> BoxFuture<'static, bool> + Send + Sync>;
 
 struct Parts {

@@ -22,6 +22,7 @@ pub struct Tunables {
     pub auto_snapshot: Tunable<Option<Duration>>,
     pub mailbox_every: Tunable<Duration>,
     pub short_pages: Tunable<bool>,
+    pub force_changes: Tunable<bool>,
     pub force_removals: Tunable<bool>,
     pub statement_timeout: Tunable<Option<Duration>>,
     /// Whether any of `guardrails.*` differs from its default. Statements skip the checks otherwise.

@@ -6,7 +6,7 @@
 pub(crate) mod released;
 
 use crate::{
-    CatalogError, Changed, Effect, Event, Get, Machine, OperationId, Peer, PeerMessage, Pull, SchemaChanged,
+    CatalogError, Changed, Effect, Event, Forced, Get, Machine, OperationId, Peer, PeerMessage, Pull, SchemaChanged,
     SchemaHandle, SetState, StepContext, Submit, Subscribe, limits, machine::Live, peer_messages::Unanswered,
 };
 use actix::prelude::{Actor, AsyncContext, Handler};
@@ -16,6 +16,7 @@ use kula_actor::{
 };
 use kula_clock::{Clock, Hlc};
 use kula_disk::Disk;
+use kula_fault::DrillMutant;
 use kula_gossip::{FactKey, Gossip, GossipEvent, Membership};
 use kula_placement::Ring;
 use kula_ring::{Commit, RingActor, RingChange, RingHandle};
@@ -46,6 +47,7 @@ struct Parts {
     handle: SchemaHandle,
     gossip: Gossip,
     peers: Peers,
+    registry: Registry,
     log: slog::Logger,
 }
 
@@ -84,6 +86,7 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> (ActorRef<CatalogActor>, Sche
         handle: handle.clone(),
         gossip: gossip.clone(),
         peers: peers.clone(),
+        registry: registry.clone(),
         log,
     };
     let factory = move || CatalogActor {
@@ -163,7 +166,7 @@ impl CatalogActor {
 
     fn inbound(&mut self, inbound: Inbound, ctx: &mut KulaContext<Self>) {
         let log = &self.parts.log;
-        match self.machine.receive(self.parts.ring.load().version, inbound) {
+        match self.machine.receive(self.parts.ring.load().decree(), inbound) {
             Ok(Some(event)) => self.run(event, ctx),
             Ok(None) => {}
             Err(Unanswered::UnknownVerb(UnknownVerb(verb))) => {
@@ -217,6 +220,13 @@ impl Handler<Submit> for CatalogActor {
         let id = OperationId(self.operations);
         self.operations += 1;
         self.replies.insert(id, reply);
+        let tunables = self.parts.registry.tunables();
+        self.machine.set_forced(Forced {
+            removals: tunables.force_removals.get() == Some(true)
+                || DrillMutant::MinorityRemovesData.is_planted()
+                || DrillMutant::RemovalIgnoresQuorums.is_planted(),
+            changes: tunables.force_changes.get() == Some(true) || DrillMutant::MinorityChangesSchema.is_planted(),
+        });
         self.run(Event::Request { id, now, change: command }, ctx);
     }
 }

@@ -1,7 +1,7 @@
 //! The cluster of `cluster_model` over a long history: what it forgets, what a returning node changes, what a change costs.
 
 use crate::{
-    Change, Changed, Machine, OperationId, StateFile,
+    Change, Changed, Forced, Machine, OperationId, StateFile,
     cluster_model::{World, create_keyspace, create_table, name},
     limits::APART_MAX,
     scripts::node_id,
@@ -28,6 +28,8 @@ impl World {
     /// Makes a change and waits for its answer; None if it failed.
     fn change(&mut self, node: u8, change: Change) -> Option<Changed> {
         let id = self.answers.len() as u64 + 1;
+        // Forgetting must also be safe for what an operator forces through a node that is cut off.
+        self.machines.get_mut(&node_id(node)).unwrap().set_forced(Forced { removals: true, changes: true });
         self.ask(id, node, id.cast_signed(), change);
         for _ in 0..10_000 {
             match self.answers.get(&OperationId(id)) {

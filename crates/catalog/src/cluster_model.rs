@@ -27,7 +27,7 @@ enum Message {
 pub(crate) struct World {
     pub random: Random,
     now: Mono,
-    ring: Ring,
+    pub ring: Ring,
     pub machines: BTreeMap<NodeId, Machine>,
     mail: BTreeMap<(Mono, u64), (NodeId, Message)>,
     posted: u64,
@@ -89,7 +89,7 @@ impl World {
         }
     }
 
-    pub fn ask(&mut self, id: u64, node: u8, created: i64, change: Change) {
+    pub fn ask(&mut self, id: u64, node: u8, created: i64, change: impl Into<crate::Command>) {
         let now = Timestamp::from_micros(created).unwrap();
         self.step(node_id(node), Event::Request { id: OperationId(id), now, change: change.into() });
     }
@@ -119,7 +119,9 @@ impl World {
                     }
                 }
                 Effect::Send { to, message: PeerMessage::Status(status) } => {
-                    self.send(to, Message::Tell { from: at, status });
+                    if self.is_linked(at, to) {
+                        self.send(to, Message::Tell { from: at, status });
+                    }
                 }
                 Effect::Send { to: from, message: PeerMessage::Pull { digest } } => {
                     self.send(from, Message::Pull { from: at, digest });
@@ -145,19 +147,34 @@ impl World {
         }
     }
 
+    /// Starts a node again with the schema that it has stored. The answers to its requests are lost.
+    pub fn crash(&mut self, node: NodeId, threshold: usize) {
+        let schema = self.machines[&node].schema().clone();
+        self.machines.insert(node, Machine::new(schema).forgetting_at(threshold));
+        self.mail.retain(|_, (to, message)| *to != node || matches!(message, Message::Deliver(Event::Tick)));
+    }
+
     fn is_linked(&self, one: NodeId, other: NodeId) -> bool {
         !self.cut_off.contains(&one) && !self.cut_off.contains(&other)
     }
 
     /// The cluster in format 6, with this threshold of tombstones.
-    pub fn finalized(mut self, threshold: usize) -> World {
-        self.ring = Ring::new(RingFacts { format: 6, ..self.ring.facts().clone() }).unwrap();
+    pub fn finalized(self, threshold: usize) -> World {
+        self.in_format(6, threshold)
+    }
+
+    pub fn in_format(mut self, format: u8, threshold: usize) -> World {
+        self.ring = Ring::new(RingFacts { format, ..self.ring.facts().clone() }).unwrap();
         self.machines = self.machines.into_iter().map(|(node, it)| (node, it.forgetting_at(threshold))).collect();
         self
     }
 
     /// The ring applies changes one after another.
     fn commit(&mut self, change: RingChange) -> Result<(), RingError> {
+        if self.ring.orders_schema_changes() {
+            self.ring = change.apply(&self.ring)?.unwrap_or_else(|| self.ring.clone());
+            return Ok(());
+        }
         if let RingChange::CreateKeyspace { name, settings, instead_of } = &change {
             let found = self.ring.settings(name);
             if found != instead_of.as_ref() && found != Some(settings) {
@@ -172,7 +189,7 @@ impl World {
         let mine = self.machines[&at].digest();
         match message {
             Message::Tell { from, status } => {
-                let answer = SchemaStatus { digest: mine.0, ring_version: self.ring.version };
+                let answer = SchemaStatus { digest: mine.0, ring_version: self.ring.decree() };
                 self.send(from, Message::Deliver(Event::Status { from: at, status: answer, is_answer: true }));
                 self.step(at, Event::Status { from, status, is_answer: false });
             }

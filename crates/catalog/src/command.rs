@@ -52,6 +52,12 @@ pub enum Command {
         name: Identifier,
         change: TypeChange,
     },
+    /// Gives a field the next position of a type. From cluster format 8 on, where it needs no `FieldClaim`.
+    AddField {
+        keyspace: Name,
+        name: Identifier,
+        field: Field,
+    },
     DropType {
         keyspace: Name,
         name: Identifier,
@@ -118,6 +124,8 @@ pub enum Command {
     Join {
         schema: Arc<Schema>,
     },
+    /// Changes nothing. It ends after the changes that this node has begun or that its ring has decided, once every live node has them.
+    Agree,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -157,10 +165,11 @@ impl Command {
             Command::AlterTable { .. } => "AlterTable",
             Command::DropTable { .. } => "DropTable",
             Command::CreateType { .. } => "CreateType",
-            Command::AlterType { .. } => "AlterType",
+            Command::AlterType { .. } | Command::AddField { .. } => "AlterType",
             Command::DropType { .. } => "DropType",
             Command::AdvanceSeals { .. } => "AdvanceSeals",
             Command::AwaitGuests { .. } => "AwaitGuests",
+            Command::Agree => "Agree",
             Command::CreateView { .. }
             | Command::AlterView { .. }
             | Command::DropView { .. }
@@ -220,6 +229,11 @@ impl Command {
             Command::AlterType { keyspace, name, change } => {
                 (schema.alter_type(keyspace, name, change, now)?, Changed::Altered)
             }
+            Command::AddField { keyspace, name, field } => {
+                let change = TypeChange::Add(schema.claim_field(keyspace, name, field.clone())?);
+                (schema.alter_type(keyspace, name, &change, now)?, Changed::Altered)
+            }
+            Command::Agree => (Schema::default(), Changed::Altered),
             Command::DropType { keyspace, name } => (schema.drop_type(keyspace, name)?, Changed::Dropped),
             Command::CreateView { table, name, definition, options } => {
                 (schema.create_view(current(table)?, name, definition.clone(), options)?, Changed::Altered)
@@ -273,6 +287,73 @@ impl Command {
         })
     }
 
+    /// Whether the command can conflict with another, and so needs a majority. The ring alone decides a keyspace's settings.
+    pub(crate) fn is_statement(&self) -> bool {
+        match self {
+            Command::CreateKeyspace { .. }
+            | Command::DropKeyspace { .. }
+            | Command::CreateTable { .. }
+            | Command::AlterTable { .. }
+            | Command::DropTable { .. }
+            | Command::CreateType { .. }
+            | Command::AlterType { .. }
+            | Command::AddField { .. }
+            | Command::DropType { .. }
+            | Command::CreateView { .. }
+            | Command::AlterView { .. }
+            | Command::DropView { .. }
+            | Command::RecreateTable { .. } => true,
+            Command::AlterKeyspace { .. }
+            | Command::AdvanceSeals { .. }
+            | Command::AwaitGuests { .. }
+            | Command::SetArchive { .. }
+            | Command::BeginRestore { .. }
+            | Command::FinishRestore { .. }
+            | Command::InformOfRestores { .. }
+            | Command::Join { .. }
+            | Command::Agree => false,
+        }
+    }
+
+    /// Whether a statement can be forced. A keyspace needs the ring, and no join can undo two fields in one position.
+    pub(crate) fn can_merge(&self) -> bool {
+        self.is_statement() && !matches!(self, Command::CreateKeyspace { .. } | Command::AddField { .. })
+    }
+
+    /// Whether the command creates what `schema` has already, so that it changes nothing.
+    pub(crate) fn creates_known_name(&self, schema: &Schema) -> bool {
+        match self {
+            Command::CreateKeyspace { name, .. } => schema.keyspace(name.as_str()).is_some(),
+            Command::CreateTable { keyspace, definition, .. } => {
+                schema.resolve(keyspace.as_str(), definition.name.as_str()).is_ok()
+            }
+            Command::CreateType { keyspace, name, .. } => schema.user_type(keyspace.as_str(), name.as_str()).is_some(),
+            _ => false,
+        }
+    }
+
+    /// The keyspace from which the command removes rows, values or a feed's changes; None if it removes none.
+    pub fn emptied_keyspace(&self, schema: &Schema, now: Timestamp) -> Option<&Name> {
+        match self {
+            Command::DropKeyspace { name: keyspace } | Command::DropTable { keyspace, .. } => Some(keyspace),
+            Command::AlterTable { keyspace, name, change, .. } => match change {
+                TableChange::Truncate { .. } | TableChange::DropColumns(_) | TableChange::DropColumnsAt(..) => {
+                    Some(keyspace)
+                }
+                TableChange::Options(_) => {
+                    schema.resolve(keyspace.as_str(), name.as_str()).ok()?.options.cdc_since()?;
+                    let (_, altered) = schema.alter_table(keyspace, name, change, now).ok()?;
+                    altered.options.cdc_since().is_none().then_some(keyspace)
+                }
+                TableChange::AddColumns(_)
+                | TableChange::RenameColumns(_)
+                | TableChange::CreateIndex(..)
+                | TableChange::DropIndex(_) => None,
+            },
+            _ => None,
+        }
+    }
+
     /// Whether a full schema refuses the command. Drops, seals and restores always pass, because they are the way back.
     pub(crate) fn needs_room(&self) -> bool {
         use TableChange::{AddColumns, CreateIndex, Options, RenameColumns};
@@ -282,6 +363,7 @@ impl Command {
                 | Command::AlterTable { change: Options(_) | AddColumns(_) | RenameColumns(_) | CreateIndex(..), .. }
                 | Command::CreateType { .. }
                 | Command::AlterType { .. }
+                | Command::AddField { .. }
                 | Command::CreateView { .. }
                 | Command::AlterView { .. }
         )
@@ -321,6 +403,7 @@ impl Command {
                 "search modes of indexes"
             }
             Command::AlterType { .. } if !ring.has_epochs() => "changes of user types",
+            Command::AddField { .. } if !ring.orders_schema_changes() => "fields without a claim",
             Command::CreateView { .. } if !ring.has_views_and_masks() => "materialized views",
             Command::AdvanceSeals { scope, .. }
                 if !ring.forgets_history() && scope.iter().any(|it| !it.tokens.is_all()) =>

@@ -64,6 +64,12 @@ pub enum CatalogError {
     /// another request.
     #[error("the change is made, but these nodes do not have it yet: {}", lacking.join(", "))]
     NotEverywhere { lacking: Vec<String> },
+    /// Nothing has changed: too few members have reported this node's schema, or have voted.
+    #[error("a change of the schema needs {need} of the members, and {answered} took part")]
+    NoMajority { need: usize, answered: usize },
+    /// The change is decided, and the other nodes make it. This node gets it from them once its disk takes it.
+    #[error("the change is decided, but this node's disk does not take it for now")]
+    NotKept,
     /// Nothing has changed: the clock gives no timestamp until its lease is durable again.
     #[error("the clock has no lease; the schema did not change")]
     ClockLease,
@@ -82,7 +88,10 @@ impl CatalogError {
     /// Whether something may have changed in spite of the error.
     pub fn may_have_changed(&self) -> bool {
         match self {
-            CatalogError::Disk(_) | CatalogError::NotSynced(_) | CatalogError::NotEverywhere { .. } => true,
+            CatalogError::Disk(_)
+            | CatalogError::NotSynced(_)
+            | CatalogError::NotKept
+            | CatalogError::NotEverywhere { .. } => true,
             CatalogError::Ring(error) => error.may_have_changed(),
             _ => false,
         }

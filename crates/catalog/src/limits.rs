@@ -72,3 +72,9 @@ const _: () = assert!(kula_schema::limits::FORM_BYTES_MAX <= kula_disk::limits::
 
 /// The wait of a change for members to confirm this node's schema. The change is refused at the next `TICK` after that.
 pub const CONFIRM_TIMEOUT: Duration = Duration::from_secs(3);
+/// Longest wait for a majority that gossip shows as up to report this node's schema: time for a pull of several pages.
+pub const MAJORITY_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time after which a statement is not proposed any more, because others have come first all the time.
+pub const STATEMENT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Size of a delta from which further statements wait for the next proposal. The ring keeps the delta until then.
+pub const PROPOSED_BYTES: usize = 64 << 10;

@@ -166,6 +166,8 @@ fn shown_change(change: &RingChange) -> String {
         | RingChange::EndTransfer { .. }
         | RingChange::AbortTransfer
         | RingChange::PauseTransfer { .. }
+        | RingChange::Statements { .. }
+        | RingChange::Conclude
         | RingChange::Recover { .. } => panic!("the ring's own"),
     }
 }
@@ -345,6 +347,8 @@ pub(crate) fn changed(ring: &Ring, change: RingChange) -> Ring {
         | RingChange::EndTransfer { .. }
         | RingChange::AbortTransfer
         | RingChange::PauseTransfer { .. }
+        | RingChange::Statements { .. }
+        | RingChange::Conclude
         | RingChange::Recover { .. } => panic!("the ring's own"),
     }
     Ring::new(facts).unwrap()

@@ -121,7 +121,8 @@ codes! {
     RING_CONTESTED = "K0310", Some(503), "ring-contested", "Another change of the ring was first";
     TOO_MANY_CONNECTIONS = "K0311", Some(503), "too-many-connections", "Too many connections";
     CONTEXT_NOT_MET = "K0312", Some(504), "context-not-met", "No replica within reach has what the context names";
-    MINORITY = "K0313", Some(503), "minority", "A minority cannot remove data";
+    MINORITY = "K0313", Some(503), "minority", "Too many members are away to remove data";
+    NO_SCHEMA_MAJORITY = "K0314", Some(503), "no-schema-majority", "A change of the schema needs a majority";
     ROLE_LIMIT = "K0350", Some(429), "role-limit", "The role has reached its limit";
     TOO_MANY_LOGINS = "K0351", Some(429), "too-many-logins", "Too many logins or changes of roles wait";
     ROLES_STALE = "K0352", Some(503), "roles-stale", "The roles of this node may be out of date";

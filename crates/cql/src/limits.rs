@@ -95,6 +95,10 @@ pub const JSON_ELEMENTS_MAX: usize = 1 << 20;
 
 /// Positions that one `ALTER TYPE .. ADD` tries while other statements take them.
 pub const FIELD_CLAIMS_MAX: usize = 32;
+/// Times that a schema statement is resolved. Each further one follows a conflicting statement that came first.
+pub const SCHEMA_ATTEMPTS_MAX: usize = 32;
+/// Longest wait of a schema statement that changes nothing for the other nodes to have the schema that made it void.
+pub const VOID_AGREE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// Indexes that one query searches. Further conditions are only tested on the rows.
 pub const LOOKUPS_MAX: usize = 8;

@@ -23,6 +23,10 @@ list! {
         DriversGetShortPages,
         /// A node that reaches less than half of the members truncates and drops.
         MinorityRemovesData,
+        /// A node that reaches half of the members truncates and drops, although the others can acknowledge quorum writes.
+        RemovalIgnoresQuorums,
+        /// A node that finds no majority creates and alters all the same.
+        MinorityChangesSchema,
         /// A replica takes a conditional write that a purged tombstone from the future hides.
         FutureTombstoneHides,
         /// A finder writes the parts of a batch only at its own `LOCAL_QUORUM`.

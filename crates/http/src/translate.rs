@@ -223,9 +223,9 @@ impl From<coordinator::Applied> for Applied {
 impl From<kula_operator::RemovalError> for Problem {
     fn from(error: kula_operator::RemovalError) -> Self {
         match error {
-            kula_operator::RemovalError::Minority(it) => Problem::new(it.code(), it.to_string(), it.next())
+            kula_operator::RemovalError::Absent(it) => Problem::new(it.code(), it.to_string(), it.next())
                 .applied(Applied::No)
-                .fact("need", it.need())
+                .fact("need", it.need)
                 .fact("answered", it.reached)
                 .retry(),
             kula_operator::RemovalError::Other(error) => error.into(),
@@ -285,6 +285,11 @@ impl From<OperatorError> for Problem {
                     .fact("answered", answered)
                     .retry()
             }
+            OperatorError::NoSchemaMajority { need, answered } => about(OperatorError::WITHOUT_MAJORITY)
+                .applied(Applied::No)
+                .fact("need", need)
+                .fact("answered", answered)
+                .retry(),
             OperatorError::RingContested => about("kula keyspace list: what is there now; then ask again").retry(),
             OperatorError::NotEverywhere { lacking } => {
                 about("it spreads by itself; kula status: whether all nodes agree")

@@ -142,6 +142,7 @@ pub async fn assemble(
     let (observer, observer_child) = Observer::child(&base.registry, observed, log.clone());
     base.add([observer_child]);
     base.registry.tunables().short_pages.set(config.cql.short_pages);
+    base.registry.tunables().force_changes.set(config.schema.force_changes);
     base.registry.tunables().force_removals.set(config.schema.force_removals);
     base.registry.tunables().statement_timeout.set(config.cql.statement_timeout);
     for (_, warning) in config.doubts() {

@@ -71,6 +71,9 @@ pub enum OperatorError {
         if *may_have_changed { "; whether it was made is unknown" } else { "; the majority is missing" }
     )]
     NoRingMajority { need: usize, answered: usize, may_have_changed: bool },
+    /// Too few members have taken part in a change of the schema.
+    #[error("a change of the schema needs {need} of the members, and {answered} took part")]
+    NoSchemaMajority { need: usize, answered: usize },
     #[error("other changes of the ring were under way all the time; this one was not made")]
     RingContested,
     /// The change is made on this node and is permanent. These live nodes did not confirm it in time.
@@ -104,6 +107,10 @@ pub enum OperatorError {
 }
 
 impl OperatorError {
+    /// The next step after `NoSchemaMajority`.
+    pub const WITHOUT_MAJORITY: &str = "ask another node, or bring members back; if they are surely down, \
+        `kula config set --node NODE schema.force_changes=true` lets that node go on alone";
+
     pub fn code(&self) -> &'static Code {
         match self {
             OperatorError::UnknownKeyspace { .. } => &codes::NO_SUCH_KEYSPACE,
@@ -126,6 +133,7 @@ impl OperatorError {
             OperatorError::MovesData { .. } => &codes::MOVES_DATA,
             OperatorError::WaitingForRing { .. } => &codes::WAITING_FOR_RING,
             OperatorError::NoRingMajority { .. } => &codes::NO_RING_MAJORITY,
+            OperatorError::NoSchemaMajority { .. } => &codes::NO_SCHEMA_MAJORITY,
             OperatorError::RingContested => &codes::RING_CONTESTED,
             OperatorError::NotEverywhere { .. } => &codes::NOT_EVERYWHERE,
             OperatorError::NotAnOwner { .. } => &codes::NOT_AN_OWNER,
@@ -196,6 +204,8 @@ impl From<CatalogError> for OperatorError {
             CatalogError::DiskFull | CatalogError::TooManyFiles => disk_refuses(&error, false),
             CatalogError::NotSynced(_) => disk_refuses(&"the disk does not sync for now", true),
             CatalogError::NotEverywhere { lacking } => OperatorError::NotEverywhere { lacking: lacking.clone() },
+            &CatalogError::NoMajority { need, answered } => OperatorError::NoSchemaMajority { need, answered },
+            CatalogError::NotKept => disk_refuses(&error, true),
             CatalogError::ClockLease => OperatorError::ClockLease,
             CatalogError::Ring(error) => of_ring(error),
             // The node is stopping. Its next start shows whether the change was made.

@@ -77,7 +77,7 @@ pub use operator::{Operator, OperatorParts, ReplicaCell};
 pub use plan::{CommitPlan, PlanChange, PlanView, RecoverRing};
 pub use readiness::{Readiness, Stage};
 #[doc(hidden)]
-pub use removals::{Minority, RemovalError};
+pub use removals::{Absent, RemovalError};
 pub use schema_changes::Catalog;
 pub use settings::{ClusterSettings, ComparedSetting};
 pub use sources::{

@@ -191,7 +191,7 @@ impl Operator {
         let (master_keys, unencrypted) =
             (crate::at_rest::master_keys(&membership, &status), self.unencrypted_members());
         status.warnings.extend(crate::at_rest::unencrypted_warning(&unencrypted, &status));
-        status.warnings.extend(self.keyless_warning().into_iter().chain(self.force_warning()));
+        status.warnings.extend(self.keyless_warning().into_iter().chain(self.force_warnings()));
         crate::seals::StatusWithSeal { status, seal: seals.view(), followers, master_keys, moves }
     }
 
@@ -522,7 +522,7 @@ impl Operator {
         })
     }
 
-    /// Drops a keyspace with its tables. Answers as `create_keyspace`, with a warning if absent members could form a quorum.
+    /// Drops a keyspace with its tables. Answers as `create_keyspace`, with a warning if it was forced beside absent members.
     #[doc(hidden)]
     pub async fn remove_keyspace(&self, keyspace: &str, timeout: Duration) -> Result<Option<String>, RemovalError> {
         let name = self.keyspace_name(keyspace)?;
@@ -561,20 +561,24 @@ impl Operator {
         table: &str,
         command: AlterTable,
         timeout: Duration,
-    ) -> Result<TableView, OperatorError> {
+    ) -> Result<TableView, RemovalError> {
         let options = command.checked()?;
         let (keyspace, name) = self.table_name::<Name>(keyspace, table)?;
         check_not_reserved(&keyspace)?;
         let (change, masks) = (TableChange::Options(options.clone()), Vec::new());
-        let command = submitting(Command::AlterTable { keyspace: keyspace.clone(), name: name.clone(), change, masks });
+        let command = Command::AlterTable { keyspace: keyspace.clone(), name: name.clone(), change, masks };
+        let ends_feed = command.emptied_keyspace(&self.parts.schema.load(), self.parts.clock.wall()).is_some();
         let is_done = |schema: &Schema| {
             let found = schema.resolve(keyspace.as_str(), name.as_str());
             found.is_ok_and(|table| options.hold_in(&table.options))
         };
-        let Changed::Table(altered) = self.change(command, is_done, timeout).await? else {
-            unreachable!("the catalog answers with the table")
-        };
-        Ok(table_view(table, &altered))
+        let change = self.change(submitting(command), is_done, timeout).map_ok(drop);
+        if ends_feed {
+            self.remove_from(&keyspace, timeout, change).await?;
+        } else {
+            change.await?;
+        }
+        Ok(self.table(keyspace.as_str(), table)?)
     }
 
     /// Drops a table. Answers as `remove_keyspace`.

@@ -1,6 +1,6 @@
 //! Typed changes of the schema, for front ends whose commands are not the JSON of `commands`.
 
-use crate::{Operator, OperatorError, RemovalError, limits, removals::emptied_by};
+use crate::{Operator, OperatorError, RemovalError, limits};
 use futures::future::{BoxFuture, join, try_join_all};
 use kula_actor::{ActorRef, MailboxError, Reply};
 use kula_catalog::{CatalogActor, CatalogError, Changed, Command, Submit};
@@ -26,8 +26,12 @@ impl Operator {
         Catalog { schema: self.parts().schema.load(), ring: self.parts().ring.load() }
     }
 
-    /// Whether more than half of the members have this node's schema. Changes that are under way are waited for.
+    /// Whether a statement is judged by the schema of more than half of the members. Changes that are under way are waited for.
     pub async fn has_schema_of_majority(&self) -> bool {
+        // The catalog sees to that itself, unless it is forced.
+        if self.parts().registry.tunables().force_changes.get() != Some(true) {
+            return true;
+        }
         let until = self.clock().mono().after(limits::SCHEMA_MAJORITY_TIMEOUT);
         loop {
             let (ring, membership) = (self.parts().ring.load(), self.parts().gossip.membership().load());
@@ -50,7 +54,7 @@ impl Operator {
         Box::pin(async move { Ok(self.submit_with_warning(command, timeout).await.map(drop)?) })
     }
 
-    /// As `submit`, with the warning of a change that removes data beside absent members.
+    /// As `submit`, with the warning of a forced change that removes data beside absent members.
     #[doc(hidden)]
     pub fn submit_with_warning(
         &self,
@@ -58,7 +62,7 @@ impl Operator {
         timeout: Duration,
     ) -> BoxFuture<'_, Result<Option<String>, RemovalError>> {
         Box::pin(async move {
-            let keyspace = emptied_by(&command, &self.parts().schema.load(), self.parts().clock.wall()).cloned();
+            let keyspace = command.emptied_keyspace(&self.parts().schema.load(), self.parts().clock.wall()).cloned();
             let Some(keyspace) = keyspace else { return Ok(self.carry_out(command, timeout).await.map(|()| None)?) };
             // The end of a feed removes no write, and its consumers get an error.
             let keeps_rows = matches!(command, Command::AlterTable { change: TableChange::Options(_), .. });
@@ -74,6 +78,7 @@ impl Operator {
             Command::AlterKeyspace { name, settings } => {
                 return self.replace_settings(name.clone(), settings.clone(), timeout).await;
             }
+            Command::AlterTable { change: TableChange::Truncate { .. }, .. } if ring.orders_schema_changes() => {}
             Command::AlterTable { keyspace, name, change: TableChange::Truncate { .. }, .. } if ring.has_epochs() => {
                 return self.truncate(keyspace, name, timeout).await;
             }
@@ -94,8 +99,8 @@ impl Operator {
         self.ask_catalog(submitting(command), timeout).await
     }
 
-    /// Starts a new generation of a table. A node that has just missed a truncate may start one that exists already, and learns so
-    /// from the other members. It then starts the next one.
+    /// Starts a new generation of a table before cluster format 8. A node that races with another may start one that exists already,
+    /// and learns so from the other members. It then starts the next one.
     async fn truncate(&self, keyspace: &Name, name: &Name, timeout: Duration) -> Result<(), OperatorError> {
         let began = self.parts().clock.wall();
         let once = || {

@@ -4,8 +4,8 @@
 //! the same, so each member first finishes the schema changes that it has begun. A later creation makes a new version of
 //! the ring, which voids the removal.
 
-use crate::{Operator, limits};
-use kula_catalog::{Command, Submit};
+use crate::{Operator, limits, schema_changes::submitting};
+use kula_catalog::Command;
 use kula_ring::RingChange;
 use kula_types::{Name, Set};
 use kula_wire::verbs::status::AskUnusedSettings;
@@ -39,9 +39,7 @@ impl Operator {
         if is_restoring || self.parts().ring.load().version != ask.ring_version {
             return false;
         }
-        // The catalog makes one change at a time, so this empty one ends after all earlier ones.
-        let command = Command::advance_seals(Vec::new(), Default::default());
-        self.ask_catalog(|catalog, reply| catalog.tell(Submit { command, reply }), limits::UNUSED_TIMEOUT).await.is_ok()
+        self.ask_catalog(submitting(Command::Agree), limits::UNUSED_TIMEOUT).await.is_ok()
             && self.unused_settings().iter().any(|name| name.as_str() == ask.keyspace)
     }
 

@@ -57,6 +57,8 @@ pub struct RingForm {
     origins: Vec<(u32, Origin)>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     plan_since: Option<u64>,
+    #[serde(default, skip_serializing_if = "crate::Statements::is_empty")]
+    statements: crate::Statements,
 }
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -147,6 +149,7 @@ impl From<&Ring> for RingForm {
             replacements: ring.replacements.list.clone(),
             origins: runs(&ring.replacements.origins),
             plan_since: ring.plan_since,
+            statements: ring.statements.clone(),
         }
     }
 }
@@ -175,7 +178,7 @@ impl TryFrom<RingForm> for Ring {
         };
         let replacements = Replacements { list: form.replacements, origins: expanded(&form.origins)? };
         let mut ring = Ring::with_replacements(facts, replacements)?;
-        ring.plan_since = form.plan_since;
+        (ring.plan_since, ring.statements) = (form.plan_since, form.statements);
         Ok(ring.with_history(form.history))
     }
 }

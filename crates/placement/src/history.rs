@@ -78,7 +78,7 @@ impl Ring {
         all.filter(|copies| *copies > 0).min()
     }
 
-    /// This ring with the history of its predecessor, and with the turnover between the two.
+    /// This ring with the history and the statements of its predecessor, and with the turnover between the two.
     #[must_use]
     pub fn succeeding(self, before: &Ring) -> Ring {
         if !before.logs_changes() {
@@ -110,6 +110,6 @@ impl Ring {
         if history.turnovers.len() > TURNOVERS_MAX {
             history.forgotten = history.turnovers.remove(0).version;
         }
-        self.with_history(history)
+        self.with_history(history).with_statements_of(before)
     }
 }

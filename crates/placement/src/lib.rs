@@ -24,6 +24,7 @@ mod ring;
 mod ring_tests;
 mod secret;
 mod settings;
+mod statements;
 mod stranded;
 mod transfer;
 #[cfg(test)]
@@ -42,4 +43,5 @@ pub use place::{OldPlacement, PlacementError, place};
 pub use ring::{Datacentre, PreferenceList, Ring, RingContextKey, RingFacts, RingNode, RingValueError};
 pub use secret::Secret;
 pub use settings::{KeyspaceSettings, Mode, ReadRepair, Replication, SettingsError, SettingsWordError, Strategy};
+pub use statements::{ProposalId, Statements};
 pub use transfer::{OwnerSets, Phase, PhaseStep, StagedChange, Transfer, TransferError};

@@ -43,3 +43,5 @@ pub const TURNOVERS_MAX: usize = 64;
 pub const FORMER_SETS_MAX: usize = 128;
 /// Pools of older sets that it remembers, and former replications. A transfer leaves one pool for each replication factor.
 pub const FORMER_POOLS_MAX: usize = 2 * TURNOVERS_MAX;
+/// Proposals of schema statements that a ring lists. A proposer that misses more decisions cannot tell whether it has won.
+pub const PROPOSALS_KEPT: usize = 16;

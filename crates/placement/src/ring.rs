@@ -154,6 +154,8 @@ pub struct Ring {
     pub(crate) plan_since: Option<u64>,
     /// Empty in a ring that `new` has made, until `succeeding` passes it on.
     history: crate::History,
+    /// Passed on like `history`. Equal rings may differ in it, because it says nothing about owners.
+    pub(crate) statements: crate::Statements,
 }
 
 impl Deref for Ring {
@@ -244,7 +246,18 @@ impl Ring {
         let after = facts.transfer.iter().flat_map(|transfer| &transfer.owners);
         let circles_after = after.map(|owners| Circle::new(owners.clone(), &racks)).collect();
         let (origin_circles, history) = (replacements.circles(&facts)?, crate::History::default());
-        Ok(Ring { facts, partitions, circles, circles_after, replacements, origin_circles, plan_since: None, history })
+        let (plan_since, statements) = (None, crate::Statements::default());
+        Ok(Ring {
+            facts,
+            partitions,
+            circles,
+            circles_after,
+            replacements,
+            origin_circles,
+            plan_since,
+            history,
+            statements,
+        })
     }
 
     /// Ring 0, which a node has while it waits for a ring: without members, keyspaces or keys. It is never stored or
@@ -276,6 +289,7 @@ impl Ring {
             origin_circles: BTreeMap::new(),
             plan_since: None,
             history,
+            statements: crate::Statements::default(),
         }
     }
 

@@ -21,7 +21,7 @@ pub enum LostVotes {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Acceptor {
-    /// The version that the members vote on.
+    /// The `Ring::decree` that the members vote on.
     pub version: u64,
     /// Highest promised ballot. Invariant: it never falls, and is at least the vote's ballot.
     pub promised: Option<Ballot>,

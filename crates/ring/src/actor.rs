@@ -116,9 +116,9 @@ impl RingActor {
     fn new(parts: Parts) -> Self {
         let ring = parts.handle.load();
         let (me, join, drawn) = (parts.me.clone(), parts.join.clone(), parts.drawn.clone());
-        let (acceptor, unreadable) = match ballots::load(&*parts.disk, ring.version) {
+        let (acceptor, unreadable) = match ballots::load(&*parts.disk, ring.decree()) {
             Ok(acceptor) => (acceptor, None),
-            Err(error) => (Acceptor::of(ring.version + 1), Some(error)),
+            Err(error) => (Acceptor::of(ring.decree() + 1), Some(error)),
         };
         RingActor {
             machine: Machine::new(MachineInit { me, join, drawn, ring, acceptor }),
@@ -159,6 +159,10 @@ impl RingActor {
     }
 
     fn publish(&mut self, ring: Arc<Ring>) {
+        // A decree without a new version concerns only the catalog, which reads the handle.
+        if ring.version == self.parts.handle.load().version {
+            return self.parts.handle.store(ring);
+        }
         slog::info!(self.parts.log, "ring changed"; "event" => "ring_changed", "version" => ring.version);
         self.parts.handle.store(ring.clone());
         // Forced past the mailbox's bound, because no ring may be missed. Subscribers that stopped are removed.

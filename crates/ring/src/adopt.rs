@@ -23,7 +23,7 @@ pub enum NotAdopted {
 
 /// Compares this node's ring with a peer's. `mine` may be ring 0, which belongs to no cluster yet.
 pub(crate) fn check(mine: &Ring, me: NodeId, theirs: &Ring) -> Result<(), NotAdopted> {
-    if theirs.version <= mine.version {
+    if theirs.decree() <= mine.decree() {
         return Err(NotAdopted::NotNewer);
     }
     if theirs.name != mine.name {

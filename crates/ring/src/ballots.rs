@@ -32,12 +32,12 @@ struct VoteForm {
     ring: String,
 }
 
-/// Reads what this node promised and accepted for the version after `ring_version`.
-pub fn load(disk: &dyn Disk, ring_version: u64) -> Result<Acceptor, RingError> {
-    let version = ring_version + 1;
+/// Reads what this node promised and accepted for the decree after `decree`.
+pub fn load(disk: &dyn Disk, decree: u64) -> Result<Acceptor, RingError> {
+    let version = decree + 1;
     let Some(stored) = read(disk)? else { return Ok(Acceptor::of(version)) };
     if stored.version > version && stored.lost_votes != Some(LostVotes::OfAnyVersion) {
-        return Err(RingError::BallotsAhead { version: stored.version, ring: ring_version });
+        return Err(RingError::BallotsAhead { version: stored.version, ring: decree });
     }
     Ok(if stored.version == version { stored } else { stored.succeeded_by(version) })
 }

@@ -5,7 +5,8 @@
 
 use crate::RingError;
 use kula_placement::{
-    Datacentre, KeyspaceSettings, PhaseStep, Ring, RingContextKey, RingFacts, RingNode, StagedChange, TransferError,
+    Datacentre, KeyspaceSettings, PhaseStep, ProposalId, Ring, RingContextKey, RingFacts, RingNode, StagedChange,
+    TransferError,
 };
 use kula_types::{Name, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -47,11 +48,30 @@ pub enum RingChange {
     /// Removes members whose data is lost, so many that no majority is left. This node decides it alone, because an operator
     /// said that they will never return.
     Recover { lost: BTreeSet<NodeId> },
+    /// Decides a delta of the schema, unless another proposal has followed `after`. Only the settings of a new `keyspace` make
+    /// a new version.
+    Statements { id: ProposalId, after: Option<ProposalId>, delta: String, keyspace: Option<(Name, KeyspaceSettings)> },
+    /// Decides nothing, so that no proposal that was begun earlier can be decided later.
+    Conclude,
 }
 
 impl RingChange {
     /// The next ring, or None if the change makes no difference.
     pub fn apply(&self, ring: &Ring) -> Result<Option<Ring>, RingError> {
+        match self {
+            RingChange::Conclude => return Ok(Some(ring.with_next_decree())),
+            RingChange::Statements { after, .. } if ring.statements().last() != *after => {
+                return Err(RingError::Contested);
+            }
+            RingChange::Statements { id, delta, keyspace, .. } => {
+                let create = keyspace.clone().map(|(name, settings)| {
+                    RingChange::CreateKeyspace { instead_of: ring.settings(&name).cloned(), name, settings }.apply(ring)
+                });
+                let next = create.transpose()?.flatten().unwrap_or_else(|| ring.with_next_decree());
+                return Ok(Some(next.with_decided(*id, delta.clone())));
+            }
+            _ => {}
+        }
         let next = self.next_ring(ring)?;
         // A transfer waits for its lost members, and no replication can change until it ends.
         let gives_up_members =
@@ -113,6 +133,7 @@ impl RingChange {
             RingChange::EndTransfer { begun } => return Ok(ring.with_end_of(*begun)?),
             RingChange::AbortTransfer => return Ok(Some(ring.with_abort()?)),
             RingChange::PauseTransfer { is_paused } => return Ok(ring.with_pause(*is_paused)?),
+            RingChange::Statements { .. } | RingChange::Conclude => unreachable!("`apply` makes their rings"),
             // Never proposed: `Machine::recover` carries it out.
             RingChange::Recover { .. } => return Err(RingError::MajorityLeft),
         }

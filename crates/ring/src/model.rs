@@ -3,7 +3,8 @@
 //! files back. Then the faults end, and the members must agree again.
 //!
 //! Invariants: each version has one ring; each ring is the one before with one change; the last ring contains every
-//! acknowledged change, and no change that was refused with "nothing has changed".
+//! acknowledged change, and no change that was refused with "nothing has changed". At format 8 half of the changes are schema
+//! statements, and the same holds for decrees.
 
 use crate::{
     Acceptor, ClusterView, CommitId, Effect, Event, Join, LostVotes, Machine, MachineInit, NodeView, PeerMessage,
@@ -11,7 +12,7 @@ use crate::{
     scripts::{drawn, join, node},
 };
 use kula_disk::{DiskError, Operation};
-use kula_placement::{KeyspaceSettings, Partitioner, Ring, RingContextKey, RingFacts};
+use kula_placement::{KeyspaceSettings, Partitioner, ProposalId, Ring, RingContextKey, RingFacts};
 use kula_testkit::Random;
 use kula_types::{Mono, Name, NodeId};
 use kula_wire::verbs::ring::{Accept, Ballot, Learn, Prepare};
@@ -82,11 +83,14 @@ fn waits_for_nothing() -> Join {
 
 impl World {
     fn new(seed: u64, size: usize) -> World {
+        // From format 6 on, rings travel as patches.
+        World::in_format(seed, size, [6, 6, 5, 5, 8, 8, 8, 8][usize::try_from(seed % 8).unwrap()])
+    }
+
+    fn in_format(seed: u64, size: usize, format: u8) -> World {
         let key = RingContextKey { id: 1, secret: drawn().context_secret, retired: None };
         let nodes = (1..=size as u128).map(node).collect();
         let ring = Ring::first(drawn().cluster, "test".into(), Partitioner::Murmur3, 8, nodes, key).unwrap();
-        // From format 6 on, rings travel as patches.
-        let format = if seed % 4 < 2 { 6 } else { 5 };
         let ring = Arc::new(Ring::new(RingFacts { format, ..ring.facts().clone() }).unwrap());
         let durable = (ring.clone(), Acceptor::of(2));
         let member = |_| Member { machine: None, boot: 0, durable: durable.clone(), backup: durable.clone() };
@@ -140,7 +144,7 @@ impl World {
         let (me, join, boot) = (node(at as u128 + 1), waits_for_nothing(), member.boot);
         // `ballots::load` does the same.
         let acceptor =
-            if acceptor.version == ring.version + 1 { acceptor } else { acceptor.succeeded_by(ring.version + 1) };
+            if acceptor.version == ring.decree() + 1 { acceptor } else { acceptor.succeeded_by(ring.decree() + 1) };
         member.machine = Some(Machine::new(MachineInit { me, join, drawn: drawn(), ring, acceptor }));
         self.post(at, Some(boot), Duration::ZERO, Packet::Tick);
     }
@@ -225,14 +229,24 @@ impl World {
     /// Checks a ring that a member puts into force: it must be the only ring of its version, and one change away from
     /// the version before.
     fn decided(&mut self, ring: &Arc<Ring>) {
-        let known = self.rings.entry(ring.version).or_insert_with(|| ring.clone()).clone();
-        assert_eq!(*known, **ring, "two rings of version {}", ring.version);
-        if let Some(before) = ring.version.checked_sub(1).filter(|version| *version > 0) {
+        let known = self.rings.entry(ring.decree()).or_insert_with(|| ring.clone()).clone();
+        assert_eq!((&known, known.statements()), (ring, ring.statements()), "two rings of decree {}", ring.decree());
+        if let Some(before) = ring.decree().checked_sub(1).filter(|decree| *decree > 0) {
             let before = self.rings.get(&before).expect("the version before was in force somewhere");
             let new = ring.keyspaces.iter().filter(|(name, _)| !before.keyspaces.contains_key(*name)).count();
             assert_eq!(ring.keyspaces.len(), before.keyspaces.len() + new, "a keyspace is gone");
-            assert!(new == 1 || (new == 0 && self.has_restores), "one change a version");
+            assert!(
+                new == 1 || (new == 0 && (self.has_restores || ring.version == before.version)),
+                "one change a version"
+            );
         }
+    }
+
+    /// Whether a ring has a keyspace, or follows the statement of that name.
+    fn has_made(&self, ring: &Ring, name: &Name) -> bool {
+        ring.keyspaces.contains_key(name)
+            || ring.statements().delta() == name.as_str()
+            || self.rings.range(..ring.decree()).any(|(_, it)| it.statements().delta() == name.as_str())
     }
 
     fn obey(&mut self, at: usize, effect: Effect) {
@@ -263,7 +277,7 @@ impl World {
                 let name = self.wanted.remove(&id).expect("a commit is answered once");
                 match answer {
                     Ok(ring) => {
-                        assert!(ring.keyspaces.contains_key(&name), "acknowledged and not in it");
+                        assert!(self.has_made(&ring, &name), "acknowledged and not in it");
                         self.acknowledged.insert(name);
                     }
                     Err(error) if error.may_have_changed() => self.unknown += 1,
@@ -324,7 +338,20 @@ impl World {
         ClusterView { nodes, ..ClusterView::default() }
     }
 
+    fn state(&mut self, at: usize) {
+        let number = self.number();
+        let Some(machine) = &self.members[at].machine else { return };
+        let (after, delta) = (machine.ring().statements().last(), format!("s{number}"));
+        self.wanted.insert(CommitId(number), delta.parse().unwrap());
+        let id = ProposalId { node: id(at), micros: number.cast_signed() };
+        let change = RingChange::Statements { id, after, delta, keyspace: None };
+        self.step(at, Event::Commit { id: CommitId(number), change });
+    }
+
     fn commit(&mut self, at: usize) {
+        if self.faults && self.rings[&1].orders_schema_changes() && self.random.percent(50) {
+            return self.state(at);
+        }
         let id = CommitId(self.number());
         let name: Name = format!("k{}", id.0).parse().unwrap();
         if self.members[at].machine.is_some() {
@@ -425,9 +452,9 @@ fn run(seed: u64, met: &mut Coverage) {
     let rings = world.in_force();
     let last = world.rings.values().next_back().unwrap();
     assert!(rings.iter().all(|ring| ring == last), "everybody has the last ring");
-    let lost: Vec<&Name> = world.acknowledged.iter().filter(|name| !last.keyspaces.contains_key(*name)).collect();
+    let lost: Vec<&Name> = world.acknowledged.iter().filter(|name| !world.has_made(last, name)).collect();
     assert!(lost.is_empty(), "acknowledged and lost: {lost:?}");
-    let risen: Vec<&Name> = world.refused.iter().filter(|name| last.keyspaces.contains_key(*name)).collect();
+    let risen: Vec<&Name> = world.refused.iter().filter(|name| world.has_made(last, name)).collect();
     assert!(risen.is_empty(), "refused and made: {risen:?}");
     met.versions += world.rings.len();
     met.crashes += world.crashes;
@@ -444,6 +471,30 @@ fn no_version_is_decided_twice_nothing_acknowledged_is_lost_and_it_heals() {
         assert!(ran.is_ok(), "seed {seed}");
     }
     assert!(met.versions > 500 && met.crashes > 300 && met.unknown > 5 && met.refused > 20, "{met:?}");
+}
+
+/// n1 dies during its proposal, after each of its steps in turn. The others end that decree without any further change.
+#[test]
+fn the_statement_of_a_dead_proposer_is_decided_within_seconds_or_never() {
+    let mut outcomes = BTreeSet::new();
+    for (millis, is_accept_lost) in (1..60).flat_map(|millis| [(millis, false), (millis, true)]) {
+        let mut world = World::in_format(millis, 3, 8);
+        world.faults = false;
+        world.state(0);
+        let name = world.wanted.values().next().unwrap().clone();
+        world.run_until(world.now.after(Duration::from_millis(millis)));
+        world.crash(0);
+        world.mail.retain(|_, (.., packet)| !(is_accept_lost && matches!(packet, Packet::Accept(..))));
+        let is_made = |world: &World| world.in_force().iter().all(|ring| world.has_made(ring, &name));
+        world.run_until(world.now.after(Duration::from_secs(5)));
+        let was_made = is_made(&world);
+        assert!(was_made || world.acknowledged.is_empty());
+        outcomes.insert((world.members[0].durable.1.vote.is_some(), was_made));
+        world.heal();
+        world.all_commit();
+        assert_eq!(is_made(&world), was_made, "after {millis} ms");
+    }
+    assert!(outcomes.contains(&(true, true)) && outcomes.contains(&(true, false)), "{outcomes:?}");
 }
 
 /// n1 and n2 decide a version that n3 does not hear of. Then n2 is away, and n1 comes back without its vote.

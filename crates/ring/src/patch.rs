@@ -25,7 +25,7 @@ pub(crate) enum Unfit {
 
 #[derive(Default)]
 pub(crate) struct Patches {
-    /// The stored forms of the latest rings in force, by version. Empty before format 6, whose members know no patches.
+    /// The stored forms of the latest rings in force, by decree. Empty before format 6, whose members know no patches.
     bases: BTreeMap<u64, Bytes>,
     /// The last patch that was made, because all members get the same one.
     last: Option<Packed>,
@@ -40,7 +40,7 @@ struct Packed {
 impl Patches {
     pub fn remember(&mut self, ring: &Ring) {
         if ring.forgets_history() {
-            self.bases.extend(state::to_bytes(ring).map(|bytes| (ring.version, bytes)));
+            self.bases.extend(state::to_bytes(ring).map(|bytes| (ring.decree(), bytes)));
         }
         if self.bases.len() > limits::PATCH_BASES_MAX {
             self.bases.pop_first();

@@ -68,7 +68,7 @@ pub fn open(disk: &dyn Disk, options: OpenOptions) -> Result<Ring, RingError> {
     if ring.nodes.len() > 1 || options.me.weight == 0 || ring.node(options.me.id) == Some(&options.me) {
         return Ok(ring);
     }
-    let next = ring.with_nodes(vec![options.me])?;
+    let next = ring.with_nodes(vec![options.me])?.with_statements_of(&ring);
     store(disk, &next)?;
     Ok(next)
 }
@@ -80,7 +80,7 @@ pub fn load_checked(disk: &dyn Disk, options: &OpenOptions) -> Result<Option<Rin
     };
     check(&ring, options)?;
     // Unreadable promises must stop the start, not the first vote.
-    ballots::load(disk, ring.version)?;
+    ballots::load(disk, ring.decree())?;
     Ok(Some(ring))
 }
 

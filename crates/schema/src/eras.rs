@@ -144,7 +144,8 @@ impl Schema {
         other.derived.defined.keys().any(is_lacking)
     }
 
-    pub(crate) fn era(&self) -> u32 {
+    /// The era of new definitions.
+    pub fn era(&self) -> u32 {
         self.facts.eras.map_or(0, |eras| eras.opened)
     }
 

@@ -245,8 +245,8 @@ impl Oracle {
 
     /// Checks the promises that a machine finds after a start with this ring: of a version that is decided nobody is
     /// promised anything.
-    pub fn recalled(&mut self, machine: usize, ring_version: u64, found: &Acceptor) {
-        let known = self.promised.get(&machine).filter(|known| known.version > ring_version);
+    pub fn recalled(&mut self, machine: usize, decree: u64, found: &Acceptor) {
+        let known = self.promised.get(&machine).filter(|known| known.version > decree);
         if let Some(known) = known.filter(|known| !covers(found, known)) {
             let what = format!("n{} promised {known:?}, and recalls {found:?}", machine + 1);
             self.violated(what);

@@ -168,6 +168,8 @@ pub fn catalog(error: &CatalogError, may_be_unconfirmed: bool) -> RefusalKind {
         CatalogError::DiskFull => Sometimes("catalog: DiskFull"),
         CatalogError::TooManyFiles => Sometimes("catalog: TooManyFiles"),
         CatalogError::NotSynced(_) => Sometimes("catalog: NotSynced"),
+        CatalogError::NoMajority { .. } => Sometimes("catalog: NoMajority"),
+        CatalogError::NotKept => Sometimes("catalog: NotKept"),
         CatalogError::ClockLease => Sometimes("catalog: ClockLease"),
         CatalogError::Disk(_) => Sometimes("catalog: Disk"),
         CatalogError::Overloaded(_) => Sometimes("catalog: Overloaded"),

@@ -700,7 +700,7 @@ impl World {
                 }
                 if !of.is_outcast {
                     self.by_machine.insert(node, machine);
-                    self.oracle.recalled(machine, process.ring.version, &process.recalled);
+                    self.oracle.recalled(machine, process.ring.decree(), &process.recalled);
                     crate::repairs::started(self, machine, &process, loss);
                     self.oracle.recovered(machine, false, |key| found(&process, key));
                     let of = &self.machines[machine];

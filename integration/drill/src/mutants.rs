@@ -5,7 +5,7 @@
 /// Runs of a stored seed before its mutant counts as surviving, because a race may go the other way.
 pub const TRIES: usize = 5;
 
-pub const MUTANTS: [(&str, u64); 9] = [
+pub const MUTANTS: [(&str, u64); 11] = [
     ("KeysByPosition", 7),
     ("DamageStopsRestore", 16),
     ("PruneIgnoresClusters", 16),
@@ -13,6 +13,8 @@ pub const MUTANTS: [(&str, u64); 9] = [
     ("RestoreNeedsAllMembers", 33),
     ("DriversGetShortPages", 1),
     ("MinorityRemovesData", 1),
+    ("RemovalIgnoresQuorums", 1),
+    ("MinorityChangesSchema", 1),
     ("FutureTombstoneHides", 1),
     ("ReplayStaysLocal", 1),
 ];

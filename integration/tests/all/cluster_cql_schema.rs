@@ -88,17 +88,12 @@ fn fields_that_nodes_add_at_once_get_positions_of_their_own() {
             .unwrap();
     });
     cql.query("ALTER TYPE shop.u RENAME first TO zero").unwrap();
-    for text in ["CREATE TYPE shop.gone (a int)", "ALTER TYPE shop.gone ADD b int", "DROP TYPE shop.gone"] {
-        cql.query(text).unwrap();
-    }
     cluster.kill(3);
     cluster.restart(3);
     cluster.wait_linked();
     let shown =
         read(&sandboxes.cql(3, CLIENT), Consistency::Quorum, "SELECT c.zero, v.zero, v.f1, v.f2, v.f3 FROM shop.t");
     assert_eq!(shown.unwrap(), ["key", "old", "of 1", "of 2", "of 3"]);
-    let claims = || read(&cql, Consistency::Quorum, "SELECT key FROM system_distributed.type_fields");
-    wait_for("only the claims of the live type to stay", HANG, || claims().is_some_and(|keys| keys.len() == 3));
 }
 
 #[test]

@@ -298,6 +298,9 @@ fn a_role_creates_no_table_at_a_node_that_may_not_know_all_tables() {
 
     succeeds(&mut cluster.local("cluster kill n2"));
     succeeds(&mut cluster.local("cluster kill n3"));
+    ann.query("CREATE TABLE IF NOT EXISTS kv.early (k int PRIMARY KEY)").unwrap();
+    fails_with(&mut as_ann(&cluster, 1, &password("ann"), "table create kv.late"), &["K0314"]);
+    succeeds(&mut cluster.kula("config set --node n1 schema.force_changes=true"));
     refused(ann.query("CREATE TABLE kv.late (k int PRIMARY KEY)"), ErrorKind::Bootstrapping, "K0352");
     fails_with(&mut as_ann(&cluster, 1, &password("ann"), "table create kv.late"), &["K0352"]);
     assert!(!succeeds(&mut cluster.kula("table list")).contains("late"));

@@ -3,7 +3,7 @@
 //! A node whose schema changed sends its digest to all others. A node with another digest pulls the schema and joins
 //! it; if that changes its own schema, it sends its digest in turn. Joins are commutative and idempotent, so nodes that
 //! can reach each other end with the same schema. Equal digests mean equal schemas. So a change has reached a node once
-//! that node reports this node's digest. No change waits for a node that is down or suspected; such a node pulls the
+//! that node reports a digest that this node has had since. No change waits for a node that is down or suspected; such a node pulls the
 //! schema when it is back.
 
 use super::{Changed, Effect, Machine, Notice, OperationId, Origin, PeerMessage, StepContext, check_size};
@@ -18,7 +18,9 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) struct Agreement {
     id: OperationId,
     done: Changed,
-    /// Version of the ring that has the change's keyspace settings.
+    /// The first schema of this node that has the change.
+    digest: SchemaDigest,
+    /// Decree of the ring that has the change's keyspace settings.
     ring_version: u64,
     lacking: BTreeSet<NodeId>,
     deadline: Mono,
@@ -39,8 +41,8 @@ impl Machine {
     /// Makes a change wait until every live node has it. Answers at once if they all do.
     pub(super) fn agree(&mut self, context: &StepContext, id: OperationId, done: Changed, effects: &mut Vec<Effect>) {
         let lacking = context.live.keys().copied().collect();
-        let (ring_version, deadline) = (context.ring.version, context.now.after(limits::AGREE_TIMEOUT));
-        self.agreeing.push(Agreement { id, done, ring_version, lacking, deadline });
+        let (ring_version, deadline) = (context.ring.decree(), context.now.after(limits::AGREE_TIMEOUT));
+        self.agreeing.push(Agreement { id, done, digest: self.digest, ring_version, lacking, deadline });
         self.check_agreements(context, effects);
         if !self.agreeing.is_empty() && self.known.notify_at.is_none() {
             self.wake(context, effects);
@@ -57,15 +59,20 @@ impl Machine {
         if self.agreeing.is_empty() {
             return;
         }
-        let digest = self.digest.0;
         for mut agreement in std::mem::take(&mut self.agreeing) {
+            // A slow node may never have this node's latest schema while further changes follow.
+            let later =
+                [self.digest].into_iter().chain(self.history.digests()).take_while(|it| *it != agreement.digest);
+            let digests = Vec::from_iter(later.chain([agreement.digest]).map(|it| it.0));
             let has_it = |node: &NodeId| {
                 let said = self.known.statuses.get(node);
-                said.is_some_and(|status| status.digest == digest && status.ring_version >= agreement.ring_version)
+                said.is_some_and(|status| {
+                    digests.contains(&status.digest) && status.ring_version >= agreement.ring_version
+                })
             };
             agreement.lacking.retain(|node| context.live.contains_key(node) && !has_it(node));
             let answer = if agreement.lacking.is_empty() {
-                self.still_so(agreement.done)
+                if context.ring.orders_schema_changes() { Ok(agreement.done) } else { self.still_so(agreement.done) }
             } else if context.now >= agreement.deadline {
                 let name = |node: &NodeId| context.live.get(node).map(|peer| peer.name.clone());
                 Err(CatalogError::NotEverywhere { lacking: agreement.lacking.iter().filter_map(name).collect() })
@@ -77,8 +84,8 @@ impl Machine {
         }
     }
 
-    /// If two tables or types were created at once under one name, the later one wins and the other creation gets an
-    /// error.
+    /// Before cluster format 8, two tables or types can be created at once under one name. The later one wins, and the other
+    /// creation gets an error.
     fn still_so(&self, done: Changed) -> Result<Changed, CatalogError> {
         let table = match &done {
             Changed::Table(table) => table,
@@ -104,7 +111,7 @@ impl Machine {
     }
 
     pub(super) fn mine(&self, context: &StepContext) -> SchemaStatus {
-        SchemaStatus { digest: self.digest.0, ring_version: context.ring.version }
+        SchemaStatus { digest: self.digest.0, ring_version: context.ring.decree() }
     }
 
     pub(super) fn send_status(
@@ -156,7 +163,8 @@ impl Machine {
             return;
         }
         self.known.statuses.insert(from, status);
-        if status.ring_version > context.ring.version {
+        self.statements.hear(from);
+        if status.ring_version > context.ring.decree() {
             effects.push(Effect::PullRing { from });
         }
         // No pull of a whole schema after an answer to this node's status: the other node pulls this schema itself, and

@@ -33,7 +33,9 @@ impl Machine {
     }
 
     pub(super) fn forget(&mut self, context: &StepContext) {
-        if self.storing.is_none() && self.may_forget(context) && self.unconfirmed(context).next().is_none() {
+        let is_due = self.storing.is_none() && self.may_forget(context) && self.unconfirmed(context).next().is_none();
+        // A delta of a closed era would count as dropped, so none may be on its way.
+        if is_due && self.statements.proposal.is_none() && self.lacking_delta(context.ring).is_none() {
             self.store(Origin::Forgetting, self.schema.forget(self.forgetting.threshold));
         }
     }

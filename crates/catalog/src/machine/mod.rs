@@ -4,6 +4,8 @@
 //! name after; dropping goes the other way. A crash in between leaves unused settings, which the next creation
 //! overwrites, and never a keyspace without a replication factor.
 //!
+//! Statements first take the steps of `statements`, where from cluster format 8 on name and settings are decided together.
+//!
 //! A finished operation waits for the other nodes (`agreement`) while the next one runs. While `to_store` returns a
 //! schema, the machine accepts only `Event::Stored` and new requests.
 
@@ -12,6 +14,7 @@ mod confirmation;
 mod forgetting;
 mod history;
 mod pulls;
+mod statements;
 
 use crate::{CatalogError, Command, limits};
 use agreement::{Agreement, Known};
@@ -25,6 +28,7 @@ use kula_schema::{ChangeError, Keyspace, Patch, Schema, SchemaDigest, Table, Tou
 use kula_types::{Mono, Name, NodeId, Overload, Timestamp};
 use kula_values::UserType;
 use kula_wire::verbs::catalog::{PullChanges, PulledChanges, SchemaStatus};
+pub use statements::Forced;
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::Arc,
@@ -168,6 +172,7 @@ pub struct Machine {
     history: history::History,
     pulls: pulls::Pulls,
     forgetting: forgetting::Forgetting,
+    statements: statements::Statements,
     /// The disk failed: this node changes nothing any more and is about to stop.
     fenced: bool,
 }
@@ -180,6 +185,8 @@ struct Waiting {
     asked: Mono,
     /// The operation has waited for `limits::SETTLE` already.
     settled: bool,
+    /// The statement has found no majority, and the operator wants it merged all the same.
+    is_forced: bool,
 }
 
 /// The running operation.
@@ -208,6 +215,8 @@ enum Origin {
         digest: Option<SchemaDigest>,
     },
     Forgetting,
+    /// The join with a delta that the ring has decided.
+    Statements,
 }
 
 enum Action {
@@ -238,6 +247,7 @@ impl Machine {
             history: history::History::default(),
             pulls: pulls::Pulls::default(),
             forgetting: forgetting::Forgetting::default(),
+            statements: statements::Statements::default(),
             fenced: false,
         }
     }
@@ -285,13 +295,21 @@ impl Machine {
         self.partitions = context.ring.partitions;
         match event {
             Event::Request { id, now, change } => {
-                self.enqueue(Waiting { id, now, change, asked: context.now, settled: false }, effects)
+                self.enqueue(Waiting { id, now, change, asked: context.now, settled: false, is_forced: false }, effects)
+            }
+            Event::Committed { outcome } if self.statements.proposal.is_some() => {
+                self.decided(context, outcome, effects)
             }
             Event::Committed { outcome } => self.committed(context, outcome, effects),
             Event::Stored { outcome } => self.stored(context, outcome, effects),
             Event::Tick => {
                 self.compare(context, effects);
                 self.history.tick(context.now);
+                self.refuse_overdue(context, effects);
+                // The proposer of a delta may have died before any node had stored it.
+                if self.lacking_delta(context.ring).is_some() {
+                    self.statements.begin_poll(context.now);
+                }
                 self.ask_to_forget(context, effects);
                 self.notify_again(context, effects);
             }
@@ -324,7 +342,8 @@ impl Machine {
             && self.running.is_none()
             && self.settling.is_none()
             && self.storing.is_none()
-            && let Some(next) = self.waiting.pop_front()
+            && self.statements.proposal.is_none()
+            && let Some(next) = self.next_operation(context, effects)
         {
             self.begin(context, next, effects);
         }
@@ -333,6 +352,10 @@ impl Machine {
     }
 
     fn begin(&mut self, context: &StepContext, next: Waiting, effects: &mut Vec<Effect>) {
+        if next.change == Command::Agree {
+            let unsure = context.live.keys().filter(|node| self.known.statuses.get(node) != Some(&self.mine(context)));
+            self.send_status(context, unsure.copied(), effects);
+        }
         if !next.settled && self.is_half_made(context, &next.change) {
             self.settling = Some((next, context.now.after(limits::SETTLE)));
             effects.push(Effect::Wake { after: limits::SETTLE });
@@ -364,24 +387,35 @@ impl Machine {
         self.waiting.push_back(request);
     }
 
-    /// The actions of a change, and its result.
-    fn plan(&self, ring: &Ring, now: Timestamp, change: Command) -> Result<(Vec<Action>, Changed), CatalogError> {
+    /// The delta that makes a change in `schema`, and its result.
+    fn judge(
+        &self,
+        schema: &Schema,
+        ring: &Ring,
+        now: Timestamp,
+        change: &Command,
+    ) -> Result<(Schema, Changed), CatalogError> {
         if self.fenced {
             return Err(CatalogError::Fenced);
         }
         if ring.is_none() {
             return Err(RingError::NoRing.into());
         }
-        if let Command::CreateKeyspace { settings, .. } | Command::AlterKeyspace { settings, .. } = &change {
+        if let Command::CreateKeyspace { settings, .. } | Command::AlterKeyspace { settings, .. } = change {
             settings.check()?;
         }
-        if let Command::CreateKeyspace { name, settings } = &change
-            && self.schema.keyspace(name.as_str()).is_some()
+        if let Command::CreateKeyspace { name, settings } = change
+            && schema.keyspace(name.as_str()).is_some()
             && ring.settings(name) != Some(settings)
         {
             return Err(CatalogError::KeyspaceConflict { keyspace: name.clone() });
         }
-        let (delta, done) = change.delta(&self.schema, ring, now)?;
+        Ok(change.delta(schema, ring, now)?)
+    }
+
+    /// The actions of a change, and its result.
+    fn plan(&self, ring: &Ring, now: Timestamp, change: Command) -> Result<(Vec<Action>, Changed), CatalogError> {
+        let (delta, done) = self.judge(&self.schema, ring, now, &change)?;
         let bytes_max = change.needs_room().then(|| limits::defined_bytes_max(ring));
         let actions = match change {
             Command::CreateKeyspace { name, settings } => {
@@ -403,6 +437,7 @@ impl Machine {
                     Action::CleanUp(RingChange::DropKeyspace { name, version: ring.version }),
                 ]
             }
+            Command::Agree => Vec::new(),
             _ => vec![Action::Store { delta, bytes_max }],
         };
         Ok((actions, done))
@@ -486,6 +521,11 @@ impl Machine {
                 let (Operation { id, .. }, _) = self.done();
                 effects.push(Effect::Answer { id, answer: Err(error) });
             }
+            (Origin::Statements, Ok(())) => {
+                self.publish(context, storing, effects);
+                self.proposal_stored(context, None, effects);
+            }
+            (Origin::Statements, Err(error)) => self.proposal_stored(context, Some(error), effects),
             (Origin::Peer { .. } | Origin::Forgetting, Ok(())) => self.publish(context, storing, effects),
             (Origin::Forgetting, Err(why)) => {
                 self.forgetting.retry_at = context.now.after(limits::AGREE_TIMEOUT);

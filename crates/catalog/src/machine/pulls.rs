@@ -104,6 +104,8 @@ impl Machine {
         let theirs = SchemaDigest(place.digest);
         match self.with_changes(&pull.pages, place.since.is_some()) {
             Ok(next) if next == *self.schema => self.pulls.included.extend([(from, theirs)]),
+            // The era of a proposed delta must stay open, and no member closes it before this node reports the next one.
+            Ok(next) if self.statements.proposal.is_some() && next.era() != self.schema.era() => {}
             Ok(next) => self.store(Origin::Peer { from, digest: Some(theirs) }, next),
             Err(why) => effects.push(Effect::Notice { notice: Notice::NotJoined { from, why } }),
         }

@@ -11,7 +11,7 @@ use crate::{
 use kula_access::{Permission, Resource};
 use kula_access_log::Use;
 use kula_catalog::Command;
-use kula_operator::{Code, Minority, Operator, OperatorError, RemovalError};
+use kula_operator::{Absent, Code, Operator, OperatorError, RemovalError};
 use kula_schema::TypeChange;
 
 /// The failure of a statement. `text` does not yet end with the error code.
@@ -22,7 +22,7 @@ pub(super) struct Failure {
     pub code: &'static Code,
 }
 
-/// Decides between statements that ask for the same position of a user type, at any nodes.
+/// Decides between statements that ask for the same position of a user type, at any nodes, before cluster format 8.
 pub trait Arbiter {
     /// The value that the cluster has agreed on for a key: this one, unless another came first.
     fn agree(&self, key: Vec<u8>, value: Vec<u8>) -> impl Future<Output = Result<Vec<u8>, ErrorMessage>>;
@@ -52,27 +52,41 @@ impl Plan {
         self.carry_out_with(operator, &NoArbiter, report).await
     }
 
-    /// As `carry_out`, for any statement. `ALTER TYPE .. ADD` needs the arbiter.
+    /// As `carry_out`, for any statement. `ALTER TYPE .. ADD` needs the arbiter before cluster format 8.
     pub async fn carry_out_with(
         &self,
         operator: &Operator,
         arbiter: &impl Arbiter,
         report: impl FnOnce(Option<&'static Code>),
     ) -> Result<Outcome, ErrorMessage> {
-        let outcome = match self.resolve_agreed(operator, arbiter).await? {
-            Ok(Some(Resolved { command, mut warnings })) => {
-                match operator.submit_with_warning(command, self.timeout).await {
-                    Ok(warning) => {
-                        warnings.extend(warning);
-                        self.outcome(Ok(()), warnings, &operator.catalog())
-                    }
-                    Err(RemovalError::Other(error)) => self.outcome(Err(error), warnings, &operator.catalog()),
-                    Err(RemovalError::Minority(minority)) => Err(minority.into()),
+        let mut attempts = 1..limits::SCHEMA_ATTEMPTS_MAX;
+        let outcome = loop {
+            let before = operator.catalog().schema;
+            let Resolved { command, mut warnings } = match self.resolve_agreed(operator, arbiter).await? {
+                Ok(Some(resolved)) => resolved,
+                Ok(None) => break Ok(self.unchanged()),
+                Err(failure) => break Err(failure),
+            };
+            let answer = match operator.submit_with_warning(command, self.timeout).await {
+                Ok(warning) => {
+                    warnings.extend(warning);
+                    Ok(())
                 }
+                Err(RemovalError::Other(error)) => Err(error),
+                Err(RemovalError::Absent(absent)) => break Err(absent.into()),
+            };
+            // The loser of a race may stand for another command now, such as an `ADD IF NOT EXISTS` of fewer columns.
+            let after = operator.catalog();
+            if !answer.as_ref().is_err_and(is_conflict) || after.schema == before || attempts.next().is_none() {
+                break self.outcome(answer, warnings, &after);
             }
-            Ok(None) => Ok(self.unchanged()),
-            Err(failure) => Err(failure),
         };
+        // Drivers await no agreement after a void answer, and their next statement may go to a node that is still behind.
+        if matches!(outcome, Ok(Outcome { change: None, .. }))
+            && !matches!(self.action, Action::Truncate(_) | Action::Idle(_))
+        {
+            drop(operator.submit(Command::Agree, limits::VOID_AGREE_TIMEOUT).await);
+        }
         report(outcome.as_ref().err().map(|failure| failure.code));
         outcome.map_err(|Failure { kind, text, code }| coded::error(kind, text, code))
     }
@@ -134,13 +148,9 @@ impl Plan {
                 warnings.push(coded::text(&error, error.code()));
             }
             // Another statement came first, perhaps at another node. This one is answered as if it had come afterwards.
-            Err(
-                error @ (OperatorError::KeyspaceExists { .. }
-                | OperatorError::TableExists { .. }
-                | OperatorError::UnknownKeyspace { .. }
-                | OperatorError::UnknownTable { .. }
-                | OperatorError::Conflict { .. }),
-            ) => return self.resolve(after)?.map_or(Ok(Outcome::default()), |_| Err(error.into())),
+            Err(error) if is_conflict(&error) => {
+                return self.resolve(after)?.map_or(Ok(Outcome::default()), |_| Err(error.into()));
+            }
             Err(error) => return Err(error.into()),
         }
         warnings.extend_from_slice(&self.option_warnings);
@@ -296,16 +306,28 @@ impl From<Reason> for Failure {
     }
 }
 
+/// Whether the catalog has refused a command for what the schema has or lacks.
+fn is_conflict(error: &OperatorError) -> bool {
+    matches!(
+        error,
+        OperatorError::KeyspaceExists { .. }
+            | OperatorError::TableExists { .. }
+            | OperatorError::UnknownKeyspace { .. }
+            | OperatorError::UnknownTable { .. }
+            | OperatorError::Conflict { .. }
+    )
+}
+
 fn count(nodes: usize) -> u32 {
     u32::try_from(nodes).unwrap_or(u32::MAX)
 }
 
 /// Drivers send the statement to their next node, which may be of the majority.
-impl From<Minority> for Failure {
-    fn from(minority: Minority) -> Failure {
-        let (required, alive) = (count(minority.need()), count(minority.reached));
+impl From<Absent> for Failure {
+    fn from(absent: Absent) -> Failure {
+        let (required, alive) = (count(absent.need), count(absent.reached));
         let kind = ErrorKind::Unavailable { consistency: Consistency::Quorum, required, alive };
-        Failure { kind, text: format!("{minority}; {}", minority.next()), code: minority.code() }
+        Failure { kind, text: format!("{absent}; {}", absent.next()), code: absent.code() }
     }
 }
 
@@ -322,7 +344,8 @@ impl From<OperatorError> for Failure {
                 ErrorKind::Configuration
             }
             OperatorError::WaitingForRing { .. } => ErrorKind::Bootstrapping,
-            &OperatorError::NoRingMajority { need, answered, may_have_changed: false } => ErrorKind::Unavailable {
+            &OperatorError::NoRingMajority { need, answered, may_have_changed: false }
+            | &OperatorError::NoSchemaMajority { need, answered } => ErrorKind::Unavailable {
                 consistency: Consistency::Quorum,
                 required: count(need),
                 alive: count(answered),
@@ -348,6 +371,7 @@ impl From<OperatorError> for Failure {
             OperatorError::Conflict { why, next } | OperatorError::PlanConflict { why, next } => {
                 format!("{why}; {next}")
             }
+            OperatorError::NoSchemaMajority { .. } => format!("{error}; {}", OperatorError::WITHOUT_MAJORITY),
             OperatorError::TimedOut => format!("{error}; whether the statement takes effect is unknown"),
             _ => error.to_string(),
         };

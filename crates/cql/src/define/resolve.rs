@@ -77,7 +77,7 @@ impl Plan {
             }
             Action::DropTable(name) => Ok(Some(Command::DropTable { keyspace, name: name.clone() }.into())),
             Action::CreateType(name, fields) => self.create_type(schema, name, fields),
-            Action::AlterType(name, alteration) => self.alter_type(schema, name, alteration),
+            Action::AlterType(name, alteration) => self.alter_type(catalog, name, alteration),
             Action::DropType(name) => self.drop_type(schema, name),
             Action::CreateIndex(table, index) => self.create_index((schema, ring), table, index),
             Action::DropIndex(name, table) => self.drop_index(schema, name, table.as_ref()),

@@ -1,7 +1,7 @@
 //! `ALTER TYPE`. Pure.
 
 use super::{
-    Declared, Plan, impossible,
+    Catalog, Declared, Plan, impossible,
     prepare::{declared, parsed},
     resolve::{ANY_TIME, Resolved},
 };
@@ -10,7 +10,7 @@ use crate::{
     syntax,
 };
 use kula_catalog::Command;
-use kula_schema::{NewColumn, Schema, TypeChange};
+use kula_schema::{NewColumn, TypeChange};
 use kula_values::{Field, Identifier};
 
 #[derive(Clone, Debug)]
@@ -39,7 +39,7 @@ impl Alteration {
 impl Plan {
     pub(super) fn alter_type(
         &self,
-        schema: &Schema,
+        Catalog { schema, ring }: &Catalog,
         name: &Identifier,
         alteration: &Alteration,
     ) -> Result<Option<Resolved>, Reason> {
@@ -51,7 +51,12 @@ impl Plan {
             Alteration::Add { if_not_exists: true, field } if has(&field.name) => return Ok(None),
             Alteration::Add { field, .. } => {
                 let field = self.column(schema, field).map(|NewColumn { name, ty }| Field { name, ty })?;
-                TypeChange::Add(schema.claim_field(&self.keyspace, name, field).map_err(impossible)?)
+                let claim = schema.claim_field(&self.keyspace, name, field.clone()).map_err(impossible)?;
+                if ring.orders_schema_changes() {
+                    let (keyspace, name) = (self.keyspace.clone(), name.clone());
+                    return Ok(Some(Command::AddField { keyspace, name, field }.into()));
+                }
+                TypeChange::Add(claim)
             }
             Alteration::Rename { if_exists, fields } => {
                 let is_change =

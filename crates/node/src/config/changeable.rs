@@ -68,6 +68,7 @@ const CHANGEABLE: &[(&str, Apply)] = &[
     guardrail!(partition_denylist),
     guardrail!(partition_rate_limits),
     ("turns.per_thread", NodeTuner::set_turns),
+    ("schema.force_changes", |node, it| node.registry.tunables().force_changes.set(it.schema.force_changes)),
     ("schema.force_removals", |node, it| node.registry.tunables().force_removals.set(it.schema.force_removals)),
     ("storage.compaction_rate", |node, it| node.registry.rates().compaction.set(it.storage.compaction_rate)),
     ("streaming.rate", |node, it| node.registry.rates().streaming.set(it.streaming.rate)),

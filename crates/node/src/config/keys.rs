@@ -400,9 +400,14 @@ pub const KEYS: &[Key] = &[
         "Small requests that run at once for each request thread while several clients or tables use the cluster: 8 to 4096. A large request counts as several.",
     ),
     boolean(
+        "schema.force_changes",
+        "false",
+        "Whether a node that finds no majority changes the schema all the same, unless that removes data. A table that the others create under the same name can then hide this node's, or be hidden by it.",
+    ),
+    boolean(
         "schema.force_removals",
         "false",
-        "Whether a node truncates and drops although it reaches less than half of the members. That destroys the writes that the others accept meanwhile.",
+        "Whether a node truncates and drops although it finds no majority, or the absent members could form a quorum. That destroys the writes that the others accept meanwhile.",
     ),
     list("actors.off", "", "Added actors that this node does not start, such as expiry or lost."),
     number("actors.coordinator.instances", "", "Coordinators; as many as node.threads."),

@@ -113,7 +113,9 @@ pub struct CqlSection {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct SchemaSection {
-    /// Whether the node truncates and drops although it reaches less than half of the members.
+    /// Whether the node changes the schema without a majority, unless that removes data.
+    pub force_changes: bool,
+    /// Whether the node truncates and drops whichever members are away.
     pub force_removals: bool,
 }
 

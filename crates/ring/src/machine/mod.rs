@@ -6,8 +6,10 @@
 //! works.
 //!
 //! `joining` forms the first ring, `proposing` is the Paxos proposer, `voting` the acceptor, `spreading` brings rings
-//! to members that lack them.
+//! to members that lack them, and `concluding` ends a proposal that its proposer has left. From cluster format 8 on, schema
+//! statements are decided between the versions, so the instances of Paxos go by `Ring::decree`.
 
+mod concluding;
 mod joining;
 mod proposing;
 mod spreading;
@@ -217,6 +219,8 @@ pub struct Machine {
     round_highest: u64,
     /// Members that have answered with the mark of lost votes for that version.
     peers_after_loss: BTreeSet<NodeId>,
+    /// Time since which that version has had a vote or a promise whose proposer may be gone.
+    open_since: Option<Mono>,
     proposal: Option<Proposal>,
     waiting: VecDeque<WaitingChange>,
     storing: Option<Storing>,
@@ -272,7 +276,7 @@ enum AfterVote {
 impl Machine {
     pub fn new(init: MachineInit) -> Machine {
         let MachineInit { me, join, drawn, ring, acceptor } = init;
-        assert!(acceptor.version == ring.version + 1, "votes are on the next version");
+        assert!(acceptor.version == ring.decree() + 1, "votes are on the next version");
         let mut patches = Patches::default();
         patches.remember(&ring);
         Machine {
@@ -287,6 +291,7 @@ impl Machine {
             ring,
             acceptor,
             peers_after_loss: BTreeSet::new(),
+            open_since: None,
             proposal: None,
             waiting: VecDeque::new(),
             storing: None,
@@ -404,6 +409,7 @@ impl Machine {
             self.found(now, effects);
         } else {
             self.update_myself(now);
+            self.conclude(now);
             if self.view.after_loss != self.after_loss() {
                 self.show(String::new(), effects);
             }
@@ -412,13 +418,13 @@ impl Machine {
 
     fn store(&mut self, ring: Arc<Ring>, why: Reason) {
         assert!(self.storing.is_none(), "one file at a time");
-        assert!(ring.version > self.ring.version, "versions only grow");
+        assert!(ring.decree() > self.ring.decree(), "decrees only grow");
         self.storing = Some(Storing::Ring { ring, why });
     }
 
     fn store_ballots(&mut self, acceptor: Acceptor, then: AfterVote) {
         assert!(self.storing.is_none(), "one file at a time");
-        assert!(acceptor.version == self.ring.version + 1, "votes are on the next version");
+        assert!(acceptor.version == self.ring.decree() + 1, "votes are on the next version");
         self.storing = Some(Storing::Ballots { acceptor, then });
     }
 
@@ -451,16 +457,18 @@ impl Machine {
 
     /// Puts a durable ring into force.
     fn adopt(&mut self, now: Mono, ring: Arc<Ring>, why: Reason, effects: &mut Vec<Effect>) {
-        assert!(ring.version > self.ring.version, "versions only grow");
+        assert!(ring.decree() > self.ring.decree(), "decrees only grow");
         let first = self.ring.is_none();
         let before = std::mem::replace(&mut self.ring, ring.clone());
         self.patches.remember(&ring);
-        self.acceptor = self.acceptor.succeeded_by(ring.version + 1);
+        self.acceptor = self.acceptor.succeeded_by(ring.decree() + 1);
+        self.open_since = None;
         self.peers_after_loss.clear();
         self.round_highest = 0;
         effects.push(Effect::Publish { ring: ring.clone() });
+        let is_new_version = ring.version > before.version;
         let (key, value) = self.announcement();
-        effects.push(Effect::Announce { key, value });
+        effects.extend(is_new_version.then_some(Effect::Announce { key, value }));
         if first {
             self.show(String::new(), effects);
             self.compare_configuration(effects);
@@ -473,7 +481,7 @@ impl Machine {
             Reason::Decided | Reason::Formed => self.send_to_all(&before, &ring, effects),
             Reason::Learned => (),
         }
-        self.ring_changed(now, effects);
+        self.ring_changed(now, is_new_version, effects);
     }
 
     fn not_stored(&mut self, now: Mono, ring: &Ring, why: Reason, error: RingError, effects: &mut Vec<Effect>) {
@@ -581,7 +589,7 @@ impl Machine {
     fn answer(&mut self, by: Requester, now: Mono, answer: Result<Arc<Ring>, RingError>, effects: &mut Vec<Effect>) {
         match (by, answer) {
             (Requester::Commit(id), answer) => effects.push(Effect::Answer { id, answer }),
-            (Requester::Myself, Ok(_)) => (),
+            (Requester::Myself, Ok(_)) | (Requester::Conclusion, _) => (),
             (Requester::Myself, Err(error)) if self.acceptor.has_lost_votes() => {
                 effects.push(Effect::Notice { notice: Notice::VotesLost(error) });
             }

@@ -30,6 +30,8 @@ pub(super) enum Requester {
     Commit(CommitId),
     /// This node itself (`Machine::update_myself`).
     Myself,
+    /// `Machine::conclude`, which tries again if it fails.
+    Conclusion,
 }
 
 pub(super) struct Proposal {
@@ -217,7 +219,7 @@ impl Machine {
 
     fn send_prepare(&self, to: NodeId, effects: &mut Vec<Effect>) {
         if let Some(Proposal { round, .. }) = &self.proposal {
-            let (cluster, version) = (self.ring.cluster, self.ring.version + 1);
+            let (cluster, version) = (self.ring.cluster, self.ring.decree() + 1);
             let message = PeerMessage::Prepare(Prepare { cluster, version, ballot: round.ballot });
             effects.push(Effect::Send { to, message });
         }
@@ -226,8 +228,8 @@ impl Machine {
     /// Sends the ring that this node itself has accepted.
     fn send_accept(&mut self, to: NodeId, effects: &mut Vec<Effect>) {
         if let Some(Vote { ballot, ring }) = self.acceptor.vote.clone() {
-            let (cluster, version) = (self.ring.cluster, self.ring.version + 1);
-            let ring = self.patches.pack(ring.0, self.ring.version).into();
+            let (cluster, version) = (self.ring.cluster, self.ring.decree() + 1);
+            let ring = self.patches.pack(ring.0, self.ring.decree()).into();
             let message = PeerMessage::Accept(Accept { cluster, version, ballot, ring });
             effects.push(Effect::Send { to, message });
         }
@@ -305,7 +307,7 @@ impl Machine {
 
     fn is_of_this_round(&self, from: NodeId, version: u64, ballot: Ballot) -> bool {
         let round = self.proposal.as_ref().map(|proposal| proposal.round.ballot);
-        version == self.ring.version + 1 && round == Some(ballot) && self.ring.voters().contains(&from)
+        version == self.ring.decree() + 1 && round == Some(ballot) && self.ring.voters().contains(&from)
     }
 
     /// Handles a member's refusal. Returns whether to ask that member again.
@@ -375,7 +377,7 @@ impl Machine {
         let Some(proposal) = &mut self.proposal else { return };
         let (ring, own) = match last {
             Some(vote) => match self.patches.unpack(&vote.ring.0).map(|bytes| state::from_bytes(&bytes)) {
-                Ok(Ok(ring)) if ring.version == self.ring.version + 1 => (ring, false),
+                Ok(Ok(ring)) if ring.decree() == self.ring.decree() + 1 => (ring, false),
                 // Members check a ring before they vote for it, so an invalid one is forged.
                 Ok(_) | Err(_) => return self.back_off(now, roll, effects),
             },
@@ -428,9 +430,19 @@ impl Machine {
 
     /// Handles a new ring in force during a proposal: either the ring contains this node's change, or the change is
     /// tried again on top of it.
-    pub(super) fn ring_changed(&mut self, now: Mono, effects: &mut Vec<Effect>) {
+    pub(super) fn ring_changed(&mut self, now: Mono, is_new_version: bool, effects: &mut Vec<Effect>) {
         let Some(mut proposal) = self.proposal.take() else { return };
         let answer = match (proposal.ours.take(), proposal.change.apply(&self.ring)) {
+            _ if proposal.change == RingChange::Conclude => Some(Ok(self.ring.clone())),
+            (ours, next) if let RingChange::Statements { id, after, .. } = proposal.change => {
+                match self.ring.statements().has_decided(id, after) {
+                    Some(true) => Some(Ok(self.ring.clone())),
+                    None if ours.is_some() => {
+                        Some(Err(RingError::Undecided { need: self.majority(), answered: proposal.answered }))
+                    }
+                    Some(false) | None => next.err().map(Err),
+                }
+            }
             (Some(ours), _) if *ours == *self.ring => Some(Ok(self.ring.clone())),
             // The version that this change was proposed for was skipped here, so nobody can tell whether the change was
             // decided and then undone.
@@ -438,7 +450,9 @@ impl Machine {
                 Some(Err(RingError::Undecided { need: self.majority(), answered: proposal.answered }))
             }
             (_, Err(error)) => Some(Err(error)),
-            _ if proposal.change == RingChange::Renew && !self.acceptor.has_lost_votes() => Some(Ok(self.ring.clone())),
+            _ if proposal.change == RingChange::Renew && is_new_version && !self.acceptor.has_lost_votes() => {
+                Some(Ok(self.ring.clone()))
+            }
             (_, Ok(_)) => None,
         };
         match answer {

@@ -14,7 +14,7 @@ impl Machine {
     pub(super) fn send_to_all(&mut self, before: &Ring, ring: &Ring, effects: &mut Vec<Effect>) {
         let Ok(bytes) = state::to_bytes(ring) else { return };
         for to in ring.nodes.iter().map(|node| node.id).filter(|id| *id != self.me.id) {
-            let ring = self.patches.pack(bytes.clone(), before.node(to).map_or(0, |_| before.version)).into();
+            let ring = self.patches.pack(bytes.clone(), before.node(to).map_or(0, |_| before.decree())).into();
             effects.push(Effect::Send { to, message: PeerMessage::Learn(Learn { ring }) });
         }
     }
@@ -41,7 +41,7 @@ impl Machine {
         });
         let has_room = self.pulling.len() < limits::PULLS_MAX;
         if !is_known && has_room && node != self.me.id && self.pulling.insert(node) {
-            let message = PeerMessage::Pull { have: self.ring.version };
+            let message = PeerMessage::Pull { have: self.ring.decree() };
             effects.push(Effect::Send { to: node, message });
         }
     }
@@ -120,7 +120,7 @@ impl Machine {
 
     pub(super) fn asked_for_ring(&mut self, id: RequestId, from: NodeId, have: u64, effects: &mut Vec<Effect>) {
         // The ring contains secrets, so only members get it.
-        let answer = if self.ring.version <= have {
+        let answer = if self.ring.decree() <= have {
             PulledRing::Nothing
         } else if self.ring.node(from).is_some() {
             PulledRing::Newer { ring: self.ring_for(have).into() }

@@ -27,7 +27,7 @@ impl Machine {
                 return;
             }
         };
-        let packed = |vote: Vote| Vote { ring: self.patches.pack(vote.ring.0, self.ring.version).into(), ..vote };
+        let packed = |vote: Vote| Vote { ring: self.patches.pack(vote.ring.0, self.ring.decree()).into(), ..vote };
         let vote = acceptor.vote.clone().map(packed);
         let promise = match acceptor.lost_votes {
             None => Prepared::Promised { vote },
@@ -71,7 +71,7 @@ impl Machine {
         ballot: Ballot,
         effects: &mut Vec<Effect>,
     ) -> Option<Rejection> {
-        let next = self.ring.version + 1;
+        let next = self.ring.decree() + 1;
         if self.fenced || buggify(Site::BallotNotKept) {
             return Some(Rejection::NotKept);
         }
@@ -80,7 +80,7 @@ impl Machine {
         }
         if version > next || self.ring.is_none() {
             self.pull_if_newer(from, Some(version.saturating_sub(1)), effects);
-            return Some(Rejection::Behind { have: self.ring.version });
+            return Some(Rejection::Behind { have: self.ring.decree() });
         }
         if ballot.node != from || self.ring.node(from).is_none() {
             return Some(Rejection::Stranger);
@@ -96,7 +96,7 @@ impl Machine {
             Err(NotAdopted::NotAMember { .. }) => self.ring.is_leaving(self.me.id),
             Err(_) => false,
         };
-        state::from_bytes(bytes).is_ok_and(|ring| ring.version == self.ring.version + 1 && fits(&ring))
+        state::from_bytes(bytes).is_ok_and(|ring| ring.decree() == self.ring.decree() + 1 && fits(&ring))
     }
 }
 

@@ -96,7 +96,7 @@ pub fn start(
         partitions: host.partitions,
     };
     let ring = Arc::new(kula_ring::open(disk, opening).map_err(StartFailure::Ring)?);
-    let acceptor = kula_ring::load_ballots(disk, ring.version).map_err(StartFailure::Ring)?;
+    let acceptor = kula_ring::load_ballots(disk, ring.decree()).map_err(StartFailure::Ring)?;
     let schema = Arc::new(kula_catalog::open(disk, identity.cluster).map_err(StartFailure::Catalog)?);
     if ring.version > 0 {
         opened.bind_cluster(ring.cluster).map_err(StartFailure::Storage)?;

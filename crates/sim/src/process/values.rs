@@ -104,6 +104,7 @@ impl Process {
         self.values.ring.step(self.now(), roll(step.random), event, &mut effects);
         for effect in effects {
             match effect {
+                Effect::Publish { ring } if ring.version == self.ring.version => self.ring = ring,
                 Effect::Publish { ring } => {
                     step.outs.push(Out::Observation(Observation::RingChanged { ring: Arc::clone(&ring) }));
                     let is_new =
@@ -236,7 +237,7 @@ impl Process {
     }
 
     pub(super) fn catalog_heard(&mut self, inbound: Inbound, step: &mut Step) {
-        if let Ok(Some(event)) = self.values.catalog.receive(self.ring.version, inbound) {
+        if let Ok(Some(event)) = self.values.catalog.receive(self.ring.decree(), inbound) {
             self.catalog(event, step);
         }
     }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 pub struct SchemaStatus {
     /// `SchemaDigest` of the schema in force.
     pub digest: u128,
-    /// Version of the ring, which holds the settings of keyspaces.
+    /// Decree of the ring, which holds the settings of keyspaces. Before cluster format 8 that is its version.
     pub ring_version: u64,
 }
 

@@ -117,7 +117,7 @@ Enters settings under dotted keys, as the text that a node reads. Takes (list TA
 {{- define "kula.flatten" -}}
 {{- $target := first . }}
 {{- $prefix := index . 1 }}
-{{- $booleans := list "audit.stdout" "auth.serve_when_cut_off" "cql.short_pages" "encryption.allow_core_dumps" "encryption.allow_plain" "guardrails.allow_filtering_enabled" "guardrails.allow_filtering_warned" "guardrails.drop_truncate_table_enabled" "guardrails.drop_truncate_table_warned" "guardrails.drop_keyspace_enabled" "guardrails.drop_keyspace_warned" "schema.force_removals" }}
+{{- $booleans := list "audit.stdout" "auth.serve_when_cut_off" "cql.short_pages" "encryption.allow_core_dumps" "encryption.allow_plain" "guardrails.allow_filtering_enabled" "guardrails.allow_filtering_warned" "guardrails.drop_truncate_table_enabled" "guardrails.drop_truncate_table_warned" "guardrails.drop_keyspace_enabled" "guardrails.drop_keyspace_warned" "schema.force_changes" "schema.force_removals" }}
 {{- range $key, $value := last . }}
 {{- $name := print $prefix (eq $key "false" | ternary "off" $key) }}
 {{- if kindIs "map" $value }}

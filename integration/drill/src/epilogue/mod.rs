@@ -1,9 +1,12 @@
 //! Episodes after a story, in which a rare event meets a feature. Each has keyspaces and dice of its own, so it changes no story.
 
 mod batch;
+mod cut;
+mod datacentre;
 mod future;
 mod minority;
 mod pages;
+mod twin;
 
 use crate::{
     dice::Dice,
@@ -25,7 +28,7 @@ struct Episode {
     run: fn(&mut Drill) -> Outcome,
 }
 
-const EPISODES: [Episode; 4] = [
+const EPISODES: [Episode; 6] = [
     Episode { mutant: "DriversGetShortPages", chance: |_| 15, run: pages::run },
     Episode {
         mutant: "MinorityRemovesData",
@@ -38,6 +41,16 @@ const EPISODES: [Episode; 4] = [
         mutant: "ReplayStaysLocal",
         chance: |drill| if drill.cluster.ring().racks(1) > 0 { 50 } else { 0 },
         run: batch::run,
+    },
+    Episode {
+        mutant: "RemovalIgnoresQuorums",
+        chance: |drill| if drill.cluster.ring().racks(1) > 0 { 50 } else { 0 },
+        run: datacentre::run,
+    },
+    Episode {
+        mutant: "MinorityChangesSchema",
+        chance: |drill| if drill.cluster.nodes.len() >= 3 { 30 } else { 0 },
+        run: twin::run,
     },
 ];
 
