@@ -7,7 +7,7 @@
 //! A second model, [`epochs`], builds on these results and checks tables whose timestamps come from clients. A third,
 //! [`restore`], checks the restore of a table that already has a seal. [`ranges`] and [`horizons`] check the seal by token.
 //! [`batches`] and [`guests`] check the writes that an absent node keeps out of a round's sight, and [`sstables`] data that
-//! moves as files.
+//! moves as files. [`short`] has a replica that is wrong without knowing it.
 //!
 //! The model shares no code with the store. It checks the design; the simulation checks the code.
 
@@ -32,6 +32,7 @@ mod scenario;
 mod seal;
 mod search;
 mod setup;
+pub mod short;
 pub mod sstables;
 mod transfer;
 mod world;

@@ -7,6 +7,7 @@ mod horizons;
 mod ranges;
 mod restore;
 mod scenarios;
+mod short;
 mod sstables;
 mod verdicts;
 
