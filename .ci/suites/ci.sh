@@ -95,9 +95,11 @@ suite_drill() {
     local played=$!
     target/debug/kula-drill --kula "$binary" --backlog "${backlogs[@]}" >target/ci/backlog.log 2>&1 &
     local backlog=$! status=0
-    for mutant in KeysByPosition DamageStopsRestore PruneIgnoresClusters AdditionFollowsTruncate RestoreNeedsAllMembers; do
+    for mutant in KeysByPosition DamageStopsRestore PruneIgnoresClusters AdditionFollowsTruncate RestoreNeedsAllMembers \
+        OneSourceProvesDelete; do
         target/debug/kula-drill --kula target/debug/kula --mutant $mutant || status=1
     done
+    target/debug/kula-drill --kula "$binary" --short --seed 39 || status=1
     wait $played || status=1
     wait $backlog || status=1
     cat target/ci/stories.log target/ci/backlog.log

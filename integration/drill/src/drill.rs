@@ -14,7 +14,7 @@ use crate::{
     world::{
         cluster::Cluster,
         command::{Ended, Running},
-        node::Node,
+        node::{Moved, Node},
         sandbox::Sandbox,
         store::Store,
     },
@@ -26,6 +26,9 @@ use std::{
     io::Write,
     time::{SystemTime, UNIX_EPOCH},
 };
+
+pub const MOVED_BYTES: &str = "moved bytes";
+pub const WHOLE_BYTES: &str = "moved bytes in whole SSTables";
 
 /// The record of a seed's actions, which outlives the seed's processes.
 pub struct Record {
@@ -100,11 +103,15 @@ impl<'a> Drill<'a> {
         is_sealed: bool,
     ) -> Outcome<Self> {
         record.tell(&format!("a cluster of {layout}, {} seal rounds", if is_sealed { "with" } else { "without" }));
-        Ok(Drill {
+        Ok(Drill::new(dice, sandbox, record, Cluster::start(sandbox, 0, layout, is_sealed)?, is_sealed))
+    }
+
+    pub fn new(dice: Dice, sandbox: &'a Sandbox, record: &'a mut Record, cluster: Cluster, is_sealed: bool) -> Self {
+        Drill {
             dice,
             sandbox,
             record,
-            cluster: Cluster::start(sandbox, 0, layout, is_sealed)?,
+            cluster,
             fleet: None,
             store: Store::new(sandbox.directory.join("store")),
             is_sealed,
@@ -119,7 +126,7 @@ impl<'a> Drill<'a> {
             consumers: Vec::new(),
             archive: None,
             is_audited: false,
-        })
+        }
     }
 
     /// Kills all nodes, and starts an empty cluster with up to `size` nodes in its first data centre.
@@ -142,6 +149,14 @@ impl<'a> Drill<'a> {
 
     pub fn count_if(&mut self, has_happened: bool, what: &'static str) {
         *self.record.tally.entry(what).or_default() += u64::from(has_happened);
+    }
+
+    /// Counts the bytes of the transfers and healings since the last call.
+    pub fn count_moved(&mut self) {
+        for Moved { all, whole } in self.cluster.up().map(Node::take_moved) {
+            *self.record.tally.entry(MOVED_BYTES).or_default() += all;
+            *self.record.tally.entry(WHOLE_BYTES).or_default() += whole;
+        }
     }
 
     pub fn next_serial(&mut self) -> u64 {

@@ -20,12 +20,13 @@ mod logs;
 mod model;
 mod mutants;
 mod rack_outage;
+mod short;
 mod story;
 mod views;
 mod world;
 
 use clap::{Parser, builder::PossibleValuesParser};
-use drill::Record;
+use drill::{MOVED_BYTES, Record, WHOLE_BYTES};
 use failure::{Failure, stuck};
 use mutants::{MUTANTS, TRIES};
 use std::{
@@ -36,6 +37,9 @@ use std::{
     sync::Mutex,
 };
 use world::sandbox::{Sandbox, Subject};
+
+/// The number of passed stories from which on a third of their moved bytes must have been whole SSTables.
+const WHOLE_JUDGED_FROM: usize = 50;
 
 /// Seeded stories of backups and restores on real nodes, judged against a model of rows
 #[derive(Parser)]
@@ -67,6 +71,9 @@ struct Arguments {
     /// Play only the episodes that can follow a story, all of them on one small cluster
     #[arg(long, conflicts_with_all = ["mutant", "rack_outage", "backlog", "nodes_max"])]
     epilogue: bool,
+    /// Play only stories of a replica that is wrong without knowing it, as every fifth seed does anyway
+    #[arg(long, conflicts_with_all = ["mutant", "rack_outage", "backlog", "epilogue"])]
+    short: bool,
     /// The most members of a drawn cluster; fewer give other and cheaper stories
     #[arg(long, value_name = "N", default_value_t = 9, value_parser = clap::value_parser!(u8).range(4..=9), conflicts_with = "rack_outage")]
     nodes_max: u8,
@@ -115,8 +122,14 @@ fn main() -> ExitCode {
     if let Some(name) = &subject.mutant {
         println!("the mutant {name} {}", if is_mutant_found { "was found" } else { "SURVIVED" });
     }
+    let [moved, whole] = [MOVED_BYTES, WHOLE_BYTES].map(|what| tally.get(what).copied().unwrap_or(0));
+    if let Some(percent) = (100 * whole).checked_div(moved) {
+        println!("{percent} % of the moved bytes were whole SSTables; a long run needs a third");
+    }
+    let is_drawn = !(arguments.rack_outage || arguments.backlog || arguments.epilogue);
+    let has_few_whole = is_drawn && passed >= WHOLE_JUDGED_FROM && 3 * whole < moved;
     println!("{passed} passed, {} failed", failed.len());
-    let is_good = if subject.mutant.is_some() { is_mutant_found } else { failed.is_empty() };
+    let is_good = if subject.mutant.is_some() { is_mutant_found } else { failed.is_empty() && !has_few_whole };
     if is_good { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
@@ -126,7 +139,10 @@ fn work(subject: &Subject, progress: &Mutex<Progress>, arguments: &Arguments) {
         Arguments { backlog: true, .. } => backlog::act,
         Arguments { epilogue: true, .. } => epilogue::act,
         Arguments { mutant: Some(name), .. } if epilogue::finds(name) => epilogue::act,
-        _ => story::act,
+        Arguments { short: true, .. } => short::act,
+        Arguments { mutant: Some(name), .. } if name == short::MUTANT => short::act,
+        Arguments { mutant: Some(_), .. } => story::act,
+        _ => short::act_or_other,
     };
     let next = || Some(progress.lock().unwrap()).filter(|it| !it.is_mutant_found)?.seeds.next();
     while let Some(seed) = next() {
@@ -153,6 +169,7 @@ fn work(subject: &Subject, progress: &Mutex<Progress>, arguments: &Arguments) {
             None if arguments.rack_outage => "--rack-outage".into(),
             None if arguments.backlog => "--backlog".into(),
             None if arguments.epilogue => "--epilogue".into(),
+            None if arguments.short => format!("--short --nodes-max {}", subject.nodes_max),
             None => format!("--nodes-max {}", subject.nodes_max),
         };
         println!("seed {seed} {failure}");

@@ -5,12 +5,13 @@
 /// Runs of a stored seed before its mutant counts as surviving, because a race may go the other way.
 pub const TRIES: usize = 5;
 
-pub const MUTANTS: [(&str, u64); 11] = [
+pub const MUTANTS: [(&str, u64); 12] = [
     ("KeysByPosition", 7),
     ("DamageStopsRestore", 16),
     ("PruneIgnoresClusters", 16),
     ("AdditionFollowsTruncate", 22),
     ("RestoreNeedsAllMembers", 33),
+    ("OneSourceProvesDelete", 39),
     ("DriversGetShortPages", 1),
     ("MinorityRemovesData", 1),
     ("RemovalIgnoresQuorums", 1),

@@ -39,8 +39,13 @@ impl Model for Setup<'_> {
     }
 
     fn actions(&self) -> Vec<Action> {
-        let mut actions =
-            vec![Action::Heal, Action::BeginMove(Change::AddCopy), Action::EndMove, Action::Round, Action::BeginRestore];
+        let mut actions = vec![
+            Action::Heal,
+            Action::BeginMove(Change::AddCopy),
+            Action::EndMove,
+            Action::Round,
+            Action::BeginRestore,
+        ];
         for node in 0..NODE_COUNT {
             let of_node =
                 [Action::BecomeWrong, Action::Ask, Action::Copy, Action::Compare, Action::Restore, Action::Abandon];

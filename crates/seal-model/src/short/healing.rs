@@ -37,7 +37,8 @@ impl Healing {
 
 /// Whether one copy has a sealed value that another lacks.
 pub(super) fn differ(setup: &Setup, copies: &[Row]) -> bool {
-    let lacks = |copy: &Row| *copy == Row::Nothing || *copy == Row::Later && !setup.obeys(Rule::LaterWriteIsNoDifference);
+    let lacks =
+        |copy: &Row| *copy == Row::Nothing || *copy == Row::Later && !setup.obeys(Rule::LaterWriteIsNoDifference);
     copies.contains(&Row::Value) && copies.iter().any(lacks)
 }
 
@@ -102,7 +103,8 @@ impl World {
 
     /// Unsealed writes need N − W + 1 owners in any case. Without the rule, the first of them stands for all below the seal.
     fn has_enough_answers(&self, setup: &Setup) -> bool {
-        let sources = || self.owners().filter(|it| it.answer.is_some() || it.is_source(setup, Rule::UnfinishedHealsNobody));
+        let sources =
+            || self.owners().filter(|it| it.answer.is_some() || it.is_source(setup, Rule::UnfinishedHealsNobody));
         let answered = sources().filter(|it| it.answer.is_some()).count();
         let needed = if setup.obeys(Rule::AskEveryOwner) { sources().count() } else { 1 };
         sources().count() >= self.copies().div_ceil(2) && answered >= needed

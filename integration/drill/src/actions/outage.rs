@@ -133,6 +133,7 @@ pub fn check_returned(drill: &mut Drill, names: &Names) -> Outcome {
             require(items(&listed["snapshots"]).all(|snapshot| !snapshot["bytes"].is_null()), &listed)
         })
     })?;
+    drill.count_moved();
     restored.iter().for_each(|_| drill.count("tables that an absent node copied by itself"));
     let down = drill.cluster.down();
     drill.keyspace.iter_mut().flat_map(|it| it.tables.values_mut()).for_each(|table| table.narrow_outage(&down));

@@ -84,8 +84,14 @@ impl Transfer {
         outage::restart(drill, &[name.into()].into())
     }
 
-    /// Demands the end of the transfer, and brings the model up to date.
-    pub fn finish(mut self, drill: &mut Drill) -> Outcome {
+    /// Demands the end of the transfer, and the model's rows.
+    pub fn finish(self, drill: &mut Drill) -> Outcome {
+        self.end(drill)?;
+        drill.table_names().try_for_each(|name| drill.reader(&name).scan())
+    }
+
+    /// Demands the end of the transfer, and brings the model up to date. No read repairs the new replicas.
+    pub fn end(mut self, drill: &mut Drill) -> Outcome {
         let down = drill.cluster.down();
         if let Err(failure) = wait_moved(drill) {
             return wrong(format!("the transfer must end while {down:?} are down: {failure}"));
@@ -113,7 +119,8 @@ impl Transfer {
             !down.is_empty() && !self.predecessors.is_empty(),
             "members: replacements ended with a node down",
         );
-        drill.table_names().try_for_each(|name| drill.reader(&name).scan())
+        drill.count_moved();
+        Ok(())
     }
 
     fn judge_waits(&self, drill: &Drill, after: &Ring) -> Outcome {

@@ -48,7 +48,7 @@ pub fn note_outage(drill: &mut Drill, name: &str) {
     }
 }
 
-fn apply(drill: &mut Drill, name: &str, statement: Statement) -> Outcome {
+pub fn apply(drill: &mut Drill, name: &str, statement: Statement) -> Outcome {
     drill.note_moment();
     let answer = drill.execute(&statement.text)?;
     if let Some(is_applied) = statement.is_applied {

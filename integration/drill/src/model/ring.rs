@@ -125,6 +125,16 @@ impl Ring {
         (0..owners.len()).map(walk).collect()
     }
 
+    /// The replicas of a token. The few tokens by which the data centres' partitions differ are ignored.
+    pub fn replicas_of(&self, replication: Replication, token: i64) -> Names {
+        let of = |dc| self.partitions(replication, dc).into_iter().nth(self.partition_of(token));
+        (0..DATACENTRES.len()).filter_map(of).flatten().collect()
+    }
+
+    pub fn partition_of(&self, token: i64) -> usize {
+        usize::try_from((u128::from(token.abs_diff(i64::MIN)) * self.owners[0].len() as u128) >> 64).unwrap()
+    }
+
     pub fn replicas_in(&self, replication: Replication, dc: usize) -> Replicas {
         Replicas(self.partitions(replication, dc).into_iter().filter(|replicas| !replicas.is_empty()).collect())
     }

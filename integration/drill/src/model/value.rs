@@ -107,6 +107,25 @@ impl Type {
         }
     }
 
+    /// The value as `kula sstable dump` shows it.
+    pub fn json(&self, value: &Value) -> serde_json::Value {
+        match (self, value) {
+            (_, Value::Null) => serde_json::Value::Null,
+            (_, Value::Int(number)) => (*number).into(),
+            (_, Value::Text(text)) => text.as_str().into(),
+            (Type::List(item) | Type::Set(item), Value::Items(items)) => items.iter().map(|it| item.json(it)).collect(),
+            (Type::Tuple(types), Value::Items(items)) => types.iter().zip(items).map(|(ty, it)| ty.json(it)).collect(),
+            (Type::Map(keys, values), Value::Pairs(pairs)) => {
+                pairs.iter().map(|(key, value)| (keys.shown(key), values.json(value))).collect()
+            }
+            (Type::User(user), Value::Fields(values)) => {
+                let values = values.iter().chain(std::iter::repeat(&Value::Null));
+                user.fields.iter().zip(values).map(|(field, value)| (&field.name, field.ty.json(value))).collect()
+            }
+            _ => panic!("{value:?} is no {self:?}"),
+        }
+    }
+
     /// The value as the client shows it.
     pub fn shown(&self, value: &Value) -> String {
         if let Value::Text(text) = value { text.clone() } else { self.literal(value) }

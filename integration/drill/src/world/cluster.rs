@@ -27,6 +27,8 @@ pub struct Cluster {
     /// Nodes that have ever been started, which gives each a name of its own.
     started: usize,
     is_sealed: bool,
+    /// Settings of all its nodes, which override the drill's usual ones.
+    pub settings: Vec<String>,
 }
 
 pub struct Stage {
@@ -37,7 +39,17 @@ pub struct Stage {
 
 impl Cluster {
     pub fn start(sandbox: &Sandbox, number: usize, layout: &Layout, is_sealed: bool) -> Outcome<Cluster> {
-        let mut cluster = Cluster { number, nodes: Vec::new(), stages: Vec::new(), started: 0, is_sealed };
+        Cluster::start_with(sandbox, number, layout, is_sealed, Vec::new())
+    }
+
+    pub fn start_with(
+        sandbox: &Sandbox,
+        number: usize,
+        layout: &Layout,
+        is_sealed: bool,
+        settings: Vec<String>,
+    ) -> Outcome<Cluster> {
+        let mut cluster = Cluster { number, nodes: Vec::new(), stages: Vec::new(), started: 0, is_sealed, settings };
         let mut flags = seed_flags((0..layout.places.len()).map(|index| sandbox.address(number, index + 1)));
         flags.extend(layout.partitions.map(|count| format!("--set=join.partitions={count}")));
         cluster.nodes = layout.places.iter().map(|place| cluster.new_node(sandbox, *place, flags.clone())).collect();
@@ -70,6 +82,7 @@ impl Cluster {
         flags.push("--set=repair.sweep_every=40m".into());
         // The drill's tables are tiny, and would otherwise all move as rows.
         flags.push("--set=streaming.sstables_from=1".into());
+        flags.extend(self.settings.iter().map(|setting| format!("--set={setting}")));
         let directory = sandbox.directory.join(format!("cluster-{}/{name}", self.number));
         Node::new(name, sandbox.address(self.number, self.started), place, directory, flags)
     }

@@ -17,10 +17,10 @@ use kula_cql_protocol::{
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::{
-    cell::RefCell,
+    cell::{Cell, RefCell},
     fs::File,
-    path::PathBuf,
-    process::{Child, Stdio},
+    path::{Path, PathBuf},
+    process::{Child, Command, Stdio},
     time::Instant,
 };
 
@@ -34,6 +34,15 @@ pub struct Node {
     process: Option<Child>,
     http: ureq::Agent,
     cql: RefCell<Option<Blocking>>,
+    /// The counters of this process at the last `take_moved`.
+    moved: Cell<Moved>,
+}
+
+/// Bytes that have moved to a node.
+#[derive(Clone, Copy, Default)]
+pub struct Moved {
+    pub all: u64,
+    pub whole: u64,
 }
 
 impl Node {
@@ -49,6 +58,7 @@ impl Node {
             process: None,
             http: config.build().into(),
             cql: RefCell::new(None),
+            moved: Cell::default(),
         }
     }
 
@@ -56,16 +66,50 @@ impl Node {
         self.process.is_some()
     }
 
+    pub fn data(&self) -> PathBuf {
+        self.directory.join("data")
+    }
+
+    pub fn log(&self) -> PathBuf {
+        self.directory.join("log.jsonl")
+    }
+
     pub fn spawn(&mut self, sandbox: &Sandbox) {
-        let log = File::options().create(true).append(true).open(self.directory.join("log.jsonl")).unwrap();
-        let mut command = sandbox.kula();
+        self.spawn_with(sandbox, &[]);
+    }
+
+    /// The flags hold for this start alone.
+    pub fn spawn_with(&mut self, sandbox: &Sandbox, flags: &[&str]) {
+        let log = File::options().create(true).append(true).open(self.log()).unwrap();
+        let mut command = self.command(sandbox, &self.data());
+        self.process = Some(command.args(flags).stdout(Stdio::null()).stderr(log).spawn().unwrap());
+        self.moved.take();
+    }
+
+    /// The command that starts this node on a data directory.
+    pub fn command(&self, sandbox: &Sandbox, data: &Path) -> Command {
+        let mut command = sandbox.kula_with_key();
         command.args(["node", "--name", &self.name, "--address", &self.address]).args(&self.arguments);
         command
             .env("KULA_NODE_DC", DATACENTRES[self.place.dc])
             .env("KULA_NODE_RACK", format!("r{}", self.place.rack + 1));
-        command.envs(sandbox.master_key.iter().map(|file| ("KULA_ENCRYPTION_KEY", format!("file:{}", file.display()))));
-        command.arg("--data").arg(self.directory.join("data")).stdout(Stdio::null()).stderr(log);
-        self.process = Some(command.spawn().unwrap());
+        command.arg("--data").arg(data);
+        command
+    }
+
+    /// Whether the process has ended by itself.
+    pub fn has_ended(&mut self) -> bool {
+        self.process.as_mut().is_some_and(|process| process.try_wait().unwrap().is_some())
+    }
+
+    /// The bytes that have moved here since the last call. Those of a process that ended meanwhile are missing.
+    pub fn take_moved(&self) -> Moved {
+        let Ok(metrics) = self.get_text("/metrics") else { return Moved::default() };
+        let counter = |name| metrics.lines().find_map(|line| line.strip_prefix(name)?.parse().ok()).unwrap_or(0);
+        let (all, whole) =
+            (counter("kula_streaming_bytes_total "), counter("kula_streaming_sstable_bytes_total{how=\"whole\"} "));
+        let before = self.moved.replace(Moved { all, whole });
+        Moved { all: all - before.all, whole: whole - before.whole }
     }
 
     pub fn wait_ready(&mut self) -> Outcome {

@@ -85,6 +85,13 @@ impl Sandbox {
         command.envs(self.subject.mutant.iter().map(|name| ("KULA_DRILL_MUTANT", name)));
         command
     }
+
+    /// The binary for a node or another reader of its files.
+    pub fn kula_with_key(&self) -> Command {
+        let mut command = self.kula();
+        command.envs(self.master_key.iter().map(|file| ("KULA_ENCRYPTION_KEY", format!("file:{}", file.display()))));
+        command
+    }
 }
 
 /// The files below a folder, in the order of their paths.
