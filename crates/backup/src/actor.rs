@@ -6,6 +6,7 @@ use crate::{
     AnyOrder, BackupError, Backups, JobKind, Node,
     archive::{Gauges, remove_scratch},
     background::unblocked,
+    batches::keeping::{AskBackupStep, Steps},
     dropped::{self, Kept, Serve},
     job::{self, Done, Pacer},
     limits,
@@ -65,6 +66,8 @@ pub(crate) struct BackupActor {
     job_lock: Arc<Mutex<()>>,
     /// The task of the latest job, whether or not it has ended.
     latest: Option<TaskId>,
+    /// Its step, if it is a backup.
+    steps: Steps,
     /// The JSON of its report, once it is done.
     report: Option<Blob>,
     /// The task that waits until the other members have finished a restore.
@@ -127,6 +130,7 @@ pub fn spawn(parts: Spawn) -> (Backups, [ChildSpec; 2]) {
         reserved: Reserved::default(),
         job_lock: Arc::clone(&job_lock),
         latest: None,
+        steps: Steps::default(),
         report: None,
         settling: None,
         member_asked: Arc::default(),
@@ -157,7 +161,7 @@ impl BackupActor {
             let restoring = self.watch.begin(target);
             self.tell_repair(restoring);
         }
-        self.report = None;
+        (self.report, self.steps) = (None, Steps::default());
         let table = order.target().and_then(|id| parts.node.schema.load().table(id).cloned());
         let target = table.map(|table| format!("{}.{}", table.keyspace, table.name)).unwrap_or_default();
         let tracked = parts.node.operator.track_task_on(task, kind.of_task(), target, pacer.control.clone());
@@ -166,9 +170,10 @@ impl BackupActor {
         slog::info!(log, "task {task} begins with {}", order.source(); "event" => "backup_begun");
         let (reply, end) = Reply::pair();
         let (job_lock, kept, newest) = (Arc::clone(&self.job_lock), self.kept.clone(), self.newest.clone());
+        let shared = (pacer, self.steps.clone());
         self.parts.job_thread.spawn(move || async move {
             let _held = job_lock.lock().await;
-            reply.send(unblocked(move || job::run(parts, kept, &newest, order, pacer)).await);
+            reply.send(unblocked(move || job::run(parts, kept, &newest, order, shared)).await);
         });
         ctx.spawn(end.into_actor(self).map(move |end, actor, ctx| {
             actor.running = None;
@@ -348,6 +353,9 @@ impl Handler<InboundBatch> for BackupActor {
             } else if inbound.read::<AskBackupState>().is_ok() {
                 self.member_asked.notify_one();
                 self.answer_state(inbound.reply_of::<AskBackupState>(), ctx);
+            } else if let Ok(AskBackupStep { task }) = inbound.read() {
+                let reached = (self.latest == Some(task)).then(|| self.steps.answer(self.running.is_some()));
+                inbound.reply_of::<AskBackupStep>().send(reached);
             } else if let Ok(AskJobReport { task }) = inbound.read() {
                 inbound.reply_of::<AskJobReport>().send(self.report_of(task));
             } else if let Ok(StartBackupJob { order }) = inbound.read()

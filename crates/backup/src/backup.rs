@@ -85,6 +85,9 @@ impl Backup {
             return Ok(());
         }
         let mut backup = Backup::of_senders(repository, name, senders, &mut |_| false)?;
+        if let Some(in_time) = backup.without_late_snapshots() {
+            backup = Backup::new(name.clone(), in_time)?;
+        }
         if backup.ring.forgets_history() {
             backup.used = Some(backup.keyspaces_ever_used(repository)?);
         }

@@ -56,6 +56,8 @@ impl Backup {
     pub(crate) fn gaps_of<'a>(&self, tables: impl IntoIterator<Item = &'a Table>) -> Vec<Gap> {
         // The tables of a keyspace differ only where a part lacks some of their tokens.
         let (mut known, mut gaps) = (BTreeMap::new(), Vec::new());
+        let of_log = |node| format!("the batch log of {}", self.ring.name_of(node));
+        let lacking_records = BTreeSet::from_iter(self.lacking_records().into_iter().map(of_log));
         for table in tables {
             let short = known.entry((&table.keyspace, self.has_lacks(table).then_some(table.id)));
             let short = short.or_insert_with(|| self.short_of(Level::MeetsQuorums, table));
@@ -63,6 +65,10 @@ impl Backup {
             let mut by_names = BTreeMap::<_, Vec<TokenSpan>>::new();
             if self.begun_in_archive(table).is_none() {
                 short.iter().for_each(|(nodes, ranges)| by_names.entry(names(nodes)).or_default().extend(ranges));
+            }
+            let takes_batches = table.takes_timestamps() && !table.is_internal();
+            if takes_batches && !lacking_records.is_empty() && self.begun_in_archive(table).is_none() {
+                by_names.insert(lacking_records.clone(), vec![TokenSpan::ALL]);
             }
             if self.archive_lacks(table) {
                 by_names.insert([ARCHIVE.into()].into(), vec![TokenSpan::ALL]);

@@ -41,6 +41,9 @@ pub enum BackupError {
     /// The state of the cluster does not allow the job.
     #[error("{why}")]
     Refused { why: String },
+    /// The table that should take the data has a rule that some row breaks.
+    #[error("{why}")]
+    RowRefused { why: String },
     /// The archive does not have the time that was asked for. Nothing has changed.
     #[error("{why}")]
     NotRestorable { why: String },
@@ -141,6 +144,7 @@ impl BackupError {
             BackupError::Newer { .. } => &codes::BACKUP_NEWER,
             BackupError::Busy { .. } => &codes::BACKUP_RUNNING,
             BackupError::Refused { .. } => &codes::BACKUP_REFUSED,
+            BackupError::RowRefused { .. } => &codes::RESTORED_ROW_REFUSED,
             BackupError::NotRestorable { .. } => &codes::NOT_RESTORABLE,
             BackupError::Away { .. } | BackupError::Node(_) | BackupError::Failed { .. } | BackupError::Cancelled => {
                 &codes::BACKUP_FAILED
@@ -169,6 +173,7 @@ pub fn next_step(code: &Code) -> &'static str {
             "for an object in data/, a restore reads the other copies and kula backup create sends it again; put any other back from a copy of the store, or use a new backup"
         }
         codes::BACKUP_REFUSED => "do what the reason advises, or remove its cause; kula status: the state of the nodes",
+        codes::RESTORED_ROW_REFUSED => "restore under another name with --as NAME, or drop that index or view first",
         codes::NOT_RESTORABLE => "kula backup list --from URL: the restorable times",
         codes::BACKUP_NEWER => "use the release that made the backup",
         codes::BACKUP_RUNNING => "kula task list: how far it is",

@@ -1,6 +1,6 @@
 #![doc = include_str!("../../../docs/format/backup.md")]
 
-use crate::{Anchor, BackupError, Coverage};
+use crate::{Anchor, BackupError, Coverage, batches::KeptRecords};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use kula_placement::form::RingForm;
 use kula_storage::engine::sstable::{Component, SstableMeta, TokenSpan};
@@ -76,6 +76,9 @@ pub struct Part {
     /// As in `Manifest`, for this snapshot. From cluster format 5 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub anchor: Option<Anchor>,
+    /// The node's keeping of the batch log's records during a backup. From cluster format 8 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub batches: Option<KeptRecords>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]

@@ -10,6 +10,7 @@ mod actor;
 mod archive;
 mod background;
 mod backup;
+mod batches;
 mod clusters;
 mod coverage;
 mod dropped;

@@ -81,6 +81,23 @@ pub const RING_VERSIONS_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time after a node's start for which it keeps the snapshot of an interrupted backup.
 pub const SNAPSHOT_KEPT: Duration = Duration::from_secs(3_600);
 
+/// Longest wait of a backup for a member that answers, and has yet to keep the batch log's records or to take its snapshot.
+pub const STEP_WAIT_MAX: Duration = Duration::from_secs(300);
+/// Longest wait for a page of the node's own change log, which gives none while it is busy or has no room.
+pub const CHANGE_LOG_WAIT_MAX: Duration = Duration::from_secs(2);
+/// Memory for the records that a node's batch log has at one moment. Past it, the node counts as lacking them.
+pub const OPEN_RECORDS_BYTES_MAX: usize = 128 << 20;
+/// Time after a drop for which its snapshot waits until the other members know of it, and so accept no more parts of batches.
+pub const DROP_HEARD_WITHIN: Duration = Duration::from_secs(5);
+/// Chunks after its mark in which a restore looks for the records of batches. They span the longest lag of a restorable mark.
+pub const LATER_CHUNKS_MAX: usize = 64;
+/// SSTables whose timestamps give the time windows of a restored table. More would hardly move the borders of 24 runs.
+pub const WINDOW_SAMPLES_MAX: usize = 256;
+/// Bytes of each window in a shard for which a further thread restores a table. Compaction would mix smaller SSTables.
+pub const WINDOW_BYTES_OF_THREAD: u64 = 64 << 20;
+/// Threads that restore a table with windows. Each has an open SSTable for every window and shard.
+pub const WINDOW_THREADS_MAX: usize = 4;
+
 /// Size from which a partition is read and applied in pieces.
 pub const PIECE_BYTES: usize = 256 << 10;
 /// Bounds of a batch of restored mutations, not counting the last mutation's bytes.

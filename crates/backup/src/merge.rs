@@ -13,7 +13,7 @@ use crate::{
 use kula_schema::Table;
 use kula_storage::engine::{
     Scan, ScanError, Scanned,
-    sstable::{Caching, FileId, ScanLimits, Sstable, SstableError, TokenSpan},
+    sstable::{Caching, FileId, ScanLimits, Sstable, SstableError, TimestampSpan, TokenSpan},
 };
 use kula_types::{DecoratedKey, Horizon, Token};
 use std::{
@@ -108,6 +108,16 @@ impl<'a> Merge<'a> {
         Ok(())
     }
 
+    /// The timestamps in each of these SSTables.
+    pub fn timestamps(&mut self, sources: &[Source<'_>]) -> Result<Vec<TimestampSpan>, BackupError> {
+        let mut spans = Vec::new();
+        for some in sources.chunks(limits::SSTABLES_AHEAD) {
+            self.open_only(some)?;
+            spans.extend(self.open.values().filter_map(|open| timestamps_of(&open.sstable)));
+        }
+        Ok(spans)
+    }
+
     /// The pieces of a range. An error ends them.
     pub fn read(
         &mut self,
@@ -149,6 +159,15 @@ impl<'a> Merge<'a> {
             Ok((key, piece))
         }))
     }
+}
+
+/// The timestamps of an SSTable's values and tombstones; None if it has neither.
+pub(crate) fn timestamps_of(sstable: &Sstable) -> Option<TimestampSpan> {
+    let spans = [sstable.statistics().values, sstable.statistics().floors].into_iter().flatten();
+    spans.reduce(|one, other| TimestampSpan {
+        lowest: one.lowest.min(other.lowest),
+        highest: one.highest.max(other.highest),
+    })
 }
 
 /// `on_error` sees an error before it becomes a `ScanError`.

@@ -70,6 +70,8 @@ pub enum Work {
     Verify { store: StoreAccess, backup: BackupName },
     /// Reports the damage of one table's copies, or of all. From cluster format 5 on.
     Survey { source: TableSource, table: Option<TableId>, sources: SourceSet },
+    /// As `Survey` of the restore's source. It also fails if the target does not take some row. From cluster format 8 on.
+    SurveyFor { source: TableSource, restore: TableRestoreId, sources: SourceSet },
     RestoreTable {
         source: TableSource,
         restore: TableRestoreId,
@@ -141,10 +143,12 @@ impl AnyOrder {
             AnyOrder::Whole(order) => (&order.store, &order.job.backup),
             AnyOrder::Assignment(assignment) => match &assignment.work {
                 Work::Verify { store, backup } => (store, backup),
-                Work::Survey { source, .. } | Work::RestoreTable { source, .. } => match source {
-                    TableSource::Backup { store, backup } => (store, backup),
-                    TableSource::Snapshots { .. } => return None,
-                },
+                Work::Survey { source, .. } | Work::SurveyFor { source, .. } | Work::RestoreTable { source, .. } => {
+                    match source {
+                        TableSource::Backup { store, backup } => (store, backup),
+                        TableSource::Snapshots { .. } => return None,
+                    }
+                }
             },
         };
         Some((&store.location.url, backup))

@@ -61,6 +61,9 @@ impl Backup {
             }
             for sstable in &snapshot.part.sstables {
                 match self.left_out.get(&sstable.meta.file) {
+                    Some(_) if sstable.is_of_batches() => {
+                        snapshot.part.batches.iter_mut().for_each(|kept| kept.is_whole = false)
+                    }
                     Some(_) if sstable.is_guest() => snapshot.part.has_all_guests = false,
                     Some(tokens) => lacking.entry(sstable.table).or_default().extend(tokens.spans()),
                     None => {}

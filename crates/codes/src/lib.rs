@@ -221,6 +221,7 @@ codes! {
     FOREIGN_STORE = "K0764", Some(409), "foreign-store", "The store holds the backups of another cluster";
     NOT_RESTORABLE = "K0765", Some(409), "not-restorable", "That time cannot be restored";
     ARCHIVE_OFF = "K0766", Some(409), "archive-off", "The nodes log no writes for the archive";
+    RESTORED_ROW_REFUSED = "K0767", Some(409), "restored-row-refused", "The table does not take a restored row";
     // Mistakes in this program.
     INTERNAL = "K0801", Some(500), "internal", "Internal error";
     // Files of import and export.

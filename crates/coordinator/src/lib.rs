@@ -10,6 +10,7 @@ mod absent;
 mod actor;
 mod announcing;
 mod answer_cost;
+pub mod batch_record;
 mod cancellation;
 mod config;
 mod error;

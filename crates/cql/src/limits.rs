@@ -58,11 +58,7 @@ pub const COMPARISONS_MAX: usize = 1_000;
 /// Rows among which an unmet static condition looks for one to show, so that it never scans a large partition.
 pub const FIRST_ROWS_MAX: usize = 100;
 
-/// Bytes of a value that is written to a column with a plain index, as in Cassandra.
-pub const INDEXED_BYTES_MAX: usize = 65_535;
-
-/// The same for an SAI. Cassandra takes more, but leaves a value above 8 KiB out of the index.
-pub const SAI_INDEXED_BYTES_MAX: usize = 512 << 10;
+pub use kula_index::limits::{INDEXED_BYTES_MAX, SAI_INDEXED_BYTES_MAX};
 
 /// Candidates that a query asks an index for at once.
 pub const CANDIDATES_AT_ONCE: usize = 1_024;

@@ -16,7 +16,7 @@ use crate::{
 use bytes::Bytes;
 use kula_lattice::Mutation;
 use kula_placement::Ring;
-use kula_schema::{ArchiveScope, Schema};
+use kula_schema::{ArchiveScope, BATCH_LOG_KEYSPACE, Schema};
 use kula_storage::engine::LostRows;
 use kula_types::{Mono, Name, Timestamp, Token};
 use kula_wire::Blob;
@@ -275,8 +275,11 @@ fn wanted(archived: &ArchivedSchema, tokens: &RangeInclusive<Token>) -> Wanted {
 /// because this node may not know of its first table yet.
 fn keyspaces(ring: &Ring, schema: &Schema) -> (Vec<Name>, BTreeSet<Name>) {
     let archived = schema.tables().filter(|table| schema.archives(table) && ring.settings(&table.keyspace).is_some());
-    let with_tables = BTreeSet::from_iter(archived.map(|table| table.keyspace.clone()));
+    let mut with_tables = BTreeSet::from_iter(archived.map(|table| table.keyspace.clone()));
+    let log = schema.batch_log().filter(|log| ring.archives_batches() && ring.settings(&log.keyspace).is_some());
+    with_tables.extend(log.filter(|_| !with_tables.is_empty()).map(|log| log.keyspace.clone()));
     let is_named = |name: &Name| match schema.archive_scope() {
+        _ if name.as_str() == BATCH_LOG_KEYSPACE => ring.archives_batches(),
         ArchiveScope::Keyspaces(names) => names.contains(name),
         _ => !kula_operator::SYSTEM_KEYSPACES.contains(&name.as_str()),
     };

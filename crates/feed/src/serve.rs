@@ -85,7 +85,8 @@ impl Feeds {
         let schema = self.node.schema.load();
         known.take_if(|known| !Arc::ptr_eq(&known.schema, &schema));
         let derived = || {
-            let tables = schema.tables().filter(|table| schema.archives(table)).map(|table| table.id).collect();
+            let archived = schema.tables().filter(|table| schema.archives(table)).map(|table| table.id);
+            let tables = archived.chain(schema.batch_log().map(|log| log.id)).collect();
             let restored_until = schema.tables().filter_map(|it| Some((it.id, restored_until(it)?))).collect();
             ArchivedSchema {
                 restored_until,

@@ -3,6 +3,12 @@
 /// Bytes of a value that its term keeps. A longer one ends with a hash, so an index stays small whatever it is about.
 pub const TERM_PREFIX_BYTES: usize = 120;
 
+/// Bytes of a value that is written to a column with a plain index, as in Cassandra.
+pub const INDEXED_BYTES_MAX: usize = 65_535;
+
+/// The same for an SAI. Cassandra takes more, but leaves a value above 8 KiB out of the index.
+pub const SAI_INDEXED_BYTES_MAX: usize = 512 << 10;
+
 /// Ranges of terms in one search. More are replaced by one range that covers them.
 pub const RANGES_MAX: usize = 256;
 

@@ -13,6 +13,11 @@ impl Ring {
         self.format >= 8
     }
 
+    /// Whether members know the order to check restored rows against their table before any is stored.
+    pub fn checks_restored_rows(&self) -> bool {
+        self.format >= 8
+    }
+
     /// Whether members hash data that another node has copied outside of their `repair.budget`.
     pub fn hashes_copies(&self) -> bool {
         self.format >= 8

@@ -2,8 +2,13 @@
 //!
 //! The comparison comes before the replica's checks. A seal or a ring that arrives meanwhile therefore still applies to the copy.
 
-use crate::{Origin, ReplicaOp, ReplicaRequest, machine::View};
-use kula_lattice::Mutation;
+use crate::{
+    Origin, ReplicaError, ReplicaOp, ReplicaRequest,
+    machine::{View, applied},
+};
+use kula_lattice::{Mutation, Partition};
+use kula_placement::Ring;
+use kula_schema::{ArchiveScope, BatchOutline, Schema};
 use kula_storage::{ShardWrite, engine::Lacking};
 use kula_types::TableId;
 
@@ -23,9 +28,43 @@ pub(crate) fn is_change(view: View<'_>, table: TableId, origin: Origin) -> bool 
 }
 
 /// Whether the table has a change feed or an archive.
-pub fn logs_changes(ring: &kula_placement::Ring, schema: &kula_schema::Schema, table: TableId) -> bool {
+pub fn logs_changes(ring: &Ring, schema: &Schema, table: TableId) -> bool {
     schema.table(table).is_some_and(|table| table.options.cdc_since().is_some() || schema.archives(table))
         && ring.logs_changes()
+}
+
+/// Sends the new records of the batch log to the change log: all while a backup keeps them, and else those of archived tables.
+pub(crate) fn log_records(ring: &Ring, schema: &Schema, are_kept: bool, writes: &mut [ShardWrite]) {
+    let is_wanted = (are_kept || schema.archive_since().is_some()) && ring.archives_batches();
+    let Some(log) = is_wanted.then(|| schema.batch_log()).flatten() else { return };
+    let is_archived = |record: BatchOutline| {
+        record.partitions.iter().any(|(table, _)| schema.table(*table).is_some_and(|table| schema.archives(table)))
+    };
+    for write in writes.iter_mut().filter(|write| write.mutation.table == log.id && !write.is_bulk) {
+        let slot = &write.mutation.delta;
+        write.is_change = !slot.rows.is_empty()
+            && (are_kept
+                || *schema.archive_scope() == ArchiveScope::All
+                || BatchOutline::in_slot(&log, slot).is_some_and(is_archived));
+    }
+}
+
+/// A write that gives the change log a restored mutation, and the table nothing. None if the request has no mutation.
+pub(crate) fn for_log_alone(ReplicaRequest { op, reply, .. }: ReplicaRequest) -> Option<ShardWrite> {
+    let decoded = if let ReplicaOp::Apply { mutation, .. } = op {
+        Mutation::decode_lazily(&mutation).ok().zip(Some(mutation))
+    } else {
+        None
+    };
+    let Some((mutation, whole)) = decoded else {
+        reply.send(Err(ReplicaError::Malformed));
+        return None;
+    };
+    let empty = Mutation { delta: Partition::default(), ..mutation };
+    let encoded = empty.encode();
+    let mut write = ShardWrite::new(empty, encoded, applied(reply));
+    (write.is_change, write.is_bulk, write.logged_part) = (true, true, Some(Box::new(whole)));
+    Some(write)
 }
 
 /// Whether a change is kept apart from clients' writes, which cluster format 6 allows.

@@ -419,7 +419,7 @@ pub(crate) fn bodies_bytes_max() -> usize {
     if buggify(Site::BodiesLeftOut) { 0 } else { limits::BODIES_BYTES_MAX }
 }
 
-fn applied(reply: ResponseReply) -> Reply<Result<(), StorageError>> {
+pub(crate) fn applied(reply: ResponseReply) -> Reply<Result<(), StorageError>> {
     Reply::new(move |answer: Result<Result<(), StorageError>, _>| {
         // If storage's answer is lost, the coordinator's reply is dropped too, which means *unknown*.
         if let Ok(answer) = answer {

@@ -7,7 +7,7 @@ use crate::{
     model::{
         joined,
         keyspace::Table,
-        rows::{Change, Log, Row},
+        rows::{Change, Log, Row, Write},
         schema::{Definition, KEYSPACE},
         value::{Type, Value},
     },
@@ -53,12 +53,13 @@ impl Reader<'_> {
         self.compare("", |_| true)
     }
 
-    /// A scan of a table that has the certain writes of `least`, and any of its other writes. Returns false if those are too
-    /// many to try.
+    /// A scan of a table that has the certain writes of `least`, and any of its other writes, but no logged batch in part.
+    /// Returns false if those are too many to try.
     pub fn scan_between(&self, least: &Log) -> Outcome<bool> {
         let required = BTreeSet::from_iter(least.writes().filter(|it| it.is_certain).map(|it| it.serial));
         let (mut found, mut writes) = (self.by_partition(self.rows("")?), BTreeMap::<_, Vec<_>>::new());
         self.table.log.writes().for_each(|it| writes.entry(self.key_texts(&it.partition)).or_default().push(it));
+        let mut batches = Batches::default();
         for (partition, writes) in writes {
             let (required, optional): (Vec<_>, Vec<_>) =
                 writes.into_iter().partition(|it| required.contains(&it.serial));
@@ -73,7 +74,9 @@ impl Reader<'_> {
                 Vec::from_iter(log.rows(self.definition(), true).iter().map(|row| self.shown(row)))
             };
             let found = found.remove(&partition).unwrap_or_default();
-            if !(0..1 << optional.len()).any(|chosen| rows_with(chosen) == found) {
+            let fitting = Vec::from_iter((0..1 << optional.len()).filter(|chosen| rows_with(*chosen) == found));
+            batches.note(&required, &optional, &fitting);
+            if fitting.is_empty() {
                 let shown = joined(self.differences(&rows_with(0), &found), "\n    ");
                 return wrong(format!(
                     "{} differs, with any of {} writes at the cut\n    {shown}",
@@ -82,10 +85,32 @@ impl Reader<'_> {
                 ));
             }
         }
+        batches.check(self.name)?;
         match found.into_values().flatten().next() {
             Some(row) => wrong(format!("{} has a row from after its time: {}", self.name, self.described(&row))),
             None => Ok(true),
         }
+    }
+
+    /// Checks that a restore has brought each logged batch whole or not at all, also one whose outcome was unknown.
+    pub fn whole_batches(&self) -> Outcome {
+        let (log, mut batches) = (&self.table.log, Batches::default());
+        if log.writes().all(|write| write.is_certain || write.batch.is_none()) {
+            return Ok(());
+        }
+        let expected = |with_uncertain| {
+            self.by_partition(log.rows(self.definition(), with_uncertain).iter().map(|row| self.shown(row)).collect())
+        };
+        let ([least, most], found) = ([false, true].map(expected), self.by_partition(self.rows("")?));
+        for write in log.writes() {
+            let partition = self.key_texts(&write.partition);
+            let fits = |chosen: &usize| [&least, &most][*chosen].get(&partition) == found.get(&partition);
+            match write.is_certain {
+                true => batches.note(&[write], &[], &[0]),
+                false => batches.note(&[], &[write], &Vec::from_iter((0..2).filter(fits))),
+            }
+        }
+        batches.check(self.name)
     }
 
     /// A scan can show a row that its key does not find, if the key is stored in another form.
@@ -198,6 +223,32 @@ impl Reader<'_> {
 
     fn definition(&self) -> &Definition {
         &self.table.definition
+    }
+}
+
+/// The logged batches of which a table must have some part, and those of which it must lack one.
+#[derive(Default)]
+struct Batches {
+    present: BTreeSet<u64>,
+    absent: BTreeSet<u64>,
+}
+
+impl Batches {
+    /// Notes the writes of a partition. `fitting` are the subsets of `optional`, as bits, that give its rows.
+    fn note(&mut self, required: &[&Write], optional: &[&Write], fitting: &[usize]) {
+        self.present.extend(required.iter().filter_map(|write| write.batch));
+        for (index, write) in optional.iter().enumerate() {
+            let is_always = |bit| !fitting.is_empty() && fitting.iter().all(|chosen| chosen >> index & 1 == bit);
+            self.present.extend(write.batch.filter(|_| is_always(1)));
+            self.absent.extend(write.batch.filter(|_| is_always(0)));
+        }
+    }
+
+    fn check(&self, table: &str) -> Outcome {
+        let cut = self.present.intersection(&self.absent).next();
+        cut.map_or(Ok(()), |first| {
+            wrong(format!("{table} has a part of the logged batch of write {first}, and lacks another"))
+        })
     }
 }
 

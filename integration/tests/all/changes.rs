@@ -112,7 +112,7 @@ impl Mirror {
     }
 }
 
-fn events_of(node: &Client, path: &str) -> Vec<Value> {
+pub fn events_of(node: &Client, path: &str) -> Vec<Value> {
     let answer = node.get(path);
     assert_eq!(answer.status, 200, "{}", answer.text());
     answer.text().lines().map(|line| serde_json::from_str(line).unwrap()).collect()
@@ -122,7 +122,7 @@ fn of_kind<'a>(events: &'a [Value], op: &str) -> Vec<&'a Value> {
     events.iter().filter(|event| event["op"] == op).collect()
 }
 
-fn last_mark(events: &[Value]) -> &Value {
+pub fn last_mark(events: &[Value]) -> &Value {
     of_kind(events, "mark").pop().unwrap()
 }
 

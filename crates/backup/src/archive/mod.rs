@@ -14,6 +14,7 @@ mod chunk;
 mod division;
 mod history;
 mod index;
+mod late_records;
 mod name;
 mod objects;
 mod replay;

@@ -35,7 +35,7 @@ pub(crate) struct Replay {
     pub base_schema: Schema,
     /// The tables into which a restore had not finished by the mark's first time. Its catalog may be later than its writes.
     half_restored: BTreeSet<TableId>,
-    archive: Arc<Archive>,
+    pub(super) archive: Arc<Archive>,
     /// The chunks whose writes count, oldest first within each part.
     pub chunks: Vec<ChunkName>,
 }

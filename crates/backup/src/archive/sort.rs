@@ -21,9 +21,10 @@ use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 
 const FOLDER: &str = "replay";
 
-/// The SSTables of a finished sort, which are deleted with it.
+/// The SSTables of a finished sort. Those in the scratch folder are deleted with it.
 pub(crate) struct Sorted {
     disk: Arc<dyn Disk>,
+    folder: String,
     /// By table: each SSTable with the number of merges that made it, which never rises along the list.
     runs: BTreeMap<TableId, Vec<(u32, SstableMeta)>>,
 }
@@ -33,7 +34,6 @@ pub(crate) struct Sorter {
     space: SpaceRule,
     memtable: Memtable,
     memtable_bytes_max: usize,
-    file_count: u128,
 }
 
 /// Deletes what a sort has left.
@@ -49,8 +49,13 @@ impl Sorter {
     pub fn new(disk: Arc<dyn Disk>, space: SpaceRule, memtable_bytes_max: usize) -> Result<Sorter, BackupError> {
         remove_scratch(&*disk)?;
         disk.create_dir(FOLDER)?;
-        let sorted = Sorted { disk, runs: BTreeMap::new() };
-        Ok(Sorter { sorted, space, memtable: Memtable::default(), memtable_bytes_max, file_count: 0 })
+        Ok(Sorter::into_folder(disk, FOLDER.into(), space, memtable_bytes_max))
+    }
+
+    /// As `new`, in a folder that exists. Its owner deletes the files.
+    pub fn into_folder(disk: Arc<dyn Disk>, folder: String, space: SpaceRule, memtable_bytes_max: usize) -> Sorter {
+        let sorted = Sorted { disk, folder, runs: BTreeMap::new() };
+        Sorter { sorted, space, memtable: Memtable::default(), memtable_bytes_max }
     }
 
     pub fn add(&mut self, write: &[u8]) -> Result<(), BackupError> {
@@ -84,14 +89,14 @@ impl Sorter {
             && let level = runs[start].0
             && runs.last().is_some_and(|(last, _)| *last == level)
         {
-            let inputs = open(&*disk, &runs.split_off(start))?;
+            let inputs = self.sorted.open_runs(&runs.split_off(start))?;
             let scans = inputs.iter().map(|sstable| {
                 let scan = sstable.scan(Bound::Unbounded, ScanLimits { piece_bytes: PIECE_BYTES, ..ScanLimits::all() });
                 scan.map(|scanned| scanned.map_err(|error| ScanError::of_sstable(0, sstable.meta(), error)))
             });
             let merged = Scan::of_pieces(scans, PIECE_BYTES).map(|scanned| scanned.map_err(|it| it.error.into()));
             runs.extend(self.write(table, merged)?.map(|meta| (level + 1, meta)));
-            inputs.iter().try_for_each(|sstable| sstable::remove(&*disk, FOLDER, sstable.meta().file))?;
+            inputs.iter().try_for_each(|sstable| sstable::remove(&*disk, &self.sorted.folder, sstable.meta().file))?;
         }
         self.sorted.runs.insert(table, runs);
         Ok(())
@@ -107,10 +112,10 @@ impl Sorter {
         if pieces.peek().is_none() {
             return Ok(None);
         }
-        self.file_count += 1;
-        let (disk, file) = (&*self.sorted.disk, FileId(self.file_count.to_be_bytes()));
+        let disk = &*self.sorted.disk;
+        let file = FileId((u128::from(disk.salt()?) << 64 | u128::from(disk.salt()?)).to_be_bytes());
         let options = WriteOptions { format: FORMAT_VERSION, ..WriteOptions::new(table, Compression::Lz4) };
-        let (mut writer, mut check_at) = (SstableWriter::create(disk, FOLDER, file, 1, options)?, 0);
+        let (mut writer, mut check_at) = (SstableWriter::create(disk, &self.sorted.folder, file, 1, options)?, 0);
         for piece in pieces {
             if writer.data_bytes() >= check_at {
                 // The node goes on serving, so the sort must stop before its clients' writes would be refused.
@@ -127,7 +132,19 @@ impl Sorter {
 
 impl Sorted {
     pub fn open(&self, table: TableId) -> Result<Vec<Sstable>, BackupError> {
-        open(&*self.disk, self.runs.get(&table).map_or(&[], Vec::as_slice))
+        self.open_runs(self.runs.get(&table).map_or(&[], Vec::as_slice))
+    }
+
+    fn open_runs(&self, runs: &[(u32, SstableMeta)]) -> Result<Vec<Sstable>, BackupError> {
+        runs.iter().map(|(_, meta)| Ok(Sstable::open(&*self.disk, &self.folder, meta)?)).collect()
+    }
+
+    /// Makes the SSTables of `Sorter::into_folder` durable, and returns them.
+    pub fn keep(self) -> Result<Vec<SstableMeta>, BackupError> {
+        if !self.runs.is_empty() {
+            self.disk.sync_dir(&self.folder)?;
+        }
+        Ok(self.runs.values().flatten().map(|(_, meta)| *meta).collect())
     }
 
     /// Bytes of a table's SSTables.
@@ -139,10 +156,8 @@ impl Sorted {
 impl Drop for Sorted {
     fn drop(&mut self) {
         // The next sort, and the next start of the node, try again.
-        drop(remove_scratch(&*self.disk));
+        if self.folder == FOLDER {
+            drop(remove_scratch(&*self.disk));
+        }
     }
-}
-
-fn open(disk: &dyn Disk, runs: &[(u32, SstableMeta)]) -> Result<Vec<Sstable>, BackupError> {
-    runs.iter().map(|(_, meta)| Ok(Sstable::open(disk, FOLDER, meta)?)).collect()
 }

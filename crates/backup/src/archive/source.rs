@@ -3,6 +3,7 @@
 use super::{
     ArchivePart,
     chunk::{Catalog, put_field},
+    late_records::LateRecords,
 };
 use crate::{BackupError, Backups, Node, format::Base64, limits, order::check_format, table::change_schema};
 use bytes::Bytes;
@@ -56,6 +57,8 @@ pub struct ArchiveSource {
     sent: Option<(u64, Arc<Schema>, Bytes)>,
     short: BTreeMap<Name, Shortfall>,
     lost_tables: BTreeMap<String, Timestamp>,
+    /// The last batch, which waits for the records that the next one has of its logged batches.
+    held: Option<(BatchHead, Vec<Bytes>)>,
 }
 
 #[derive(Clone)]
@@ -135,6 +138,7 @@ impl Backups {
             sent: None,
             short: BTreeMap::new(),
             lost_tables: BTreeMap::new(),
+            held: None,
         })
     }
 }
@@ -142,6 +146,32 @@ impl Backups {
 impl ArchiveSource {
     /// The bytes of the next frame.
     pub async fn next(&mut self) -> Result<Bytes, FeedError> {
+        loop {
+            let (head, mut writes) = self.next_batch().await?;
+            let kula_operator::Catalog { ring, schema } = self.backups.node.catalog();
+            let log = schema.batch_log().filter(|_| ring.archives_batches());
+            let Some((earlier_head, mut earlier)) = self.held.take() else {
+                if log.is_none() {
+                    return Ok(frame(&Ok(head), &writes));
+                }
+                self.held = Some((head, writes));
+                continue;
+            };
+            let mut records = log.map(|log| LateRecords::among(&writes, &log, &ring)).unwrap_or_default();
+            earlier.iter().for_each(|write| records.note(write));
+            let mut bytes: usize = earlier.iter().map(|write| size_of::<u32>() + write.len()).sum();
+            for at in records.begun.into_iter().rev() {
+                bytes += size_of::<u32>() + writes[at].len();
+                if bytes <= limits::CHUNK_BYTES_MAX - limits::CHUNK_BYTES {
+                    earlier.push(writes.swap_remove(at));
+                }
+            }
+            self.held = Some((head, writes));
+            return Ok(frame(&Ok(earlier_head), &earlier));
+        }
+    }
+
+    async fn next_batch(&mut self) -> Result<(BatchHead, Vec<Bytes>), FeedError> {
         let ArchiveBatch { writes, cursor, complete_until, logged_until, ring, schema, short, lost_tables, trouble } =
             self.feed.next().await?;
         let unavailable = |why: &dyn ToString| FeedError::Unavailable { why: why.to_string() };
@@ -170,7 +200,7 @@ impl ArchiveSource {
         }
         let head =
             BatchHead { cluster: ring.cluster, cursor, complete_until, nothing_after, logged_until, catalog, trouble };
-        Ok(frame(&Ok(head), &writes))
+        Ok((head, writes))
     }
 }
 

@@ -138,11 +138,13 @@ pub(super) fn part(node: &Node, id: SnapshotId, table: TableId) -> Result<Part, 
         sstables: Vec::new(),
         sent_bytes: 0,
         anchor: None,
+        batches: None,
     };
     add_shards(&mut part, node, id, &[(table, table)].into())?;
+    part.sstables.extend(super::batches::sstables(&*node.disk, id)?.into_iter().filter(|it| it.table == table));
     for mut sstable in std::mem::take(&mut part.sstables) {
         match open(&*node.disk, id, sstable.shard, sstable.meta.file) {
-            Err(error) if error.is_unreadable() => part.lacks(table, false, sstable.meta.tokens()),
+            Err(error) if error.is_unreadable() => part.lacks(table, sstable.is_guest(), sstable.meta.tokens()),
             files => {
                 let lengths = sstable.content.file_bytes.iter_mut().zip(files?);
                 lengths.for_each(|(bytes, file)| *bytes = file.map_or(0, |(_, bytes)| bytes));

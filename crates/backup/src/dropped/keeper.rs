@@ -1,6 +1,7 @@
 //! This node's snapshots of dropped tables: their record, their links, their contents for a restore, and their end.
 
 use super::{
+    batches,
     folder::{self, Dropped},
     retention::{Candidate, Circumstances, between, next_to_go},
 };
@@ -172,6 +173,7 @@ impl Keeper {
         if settled.await != Ok(true) {
             return Err(BackupError::failed("the node is stopping"));
         }
+        let records = batches::records(node, dropped).await;
         for table in tables.iter() {
             if !matches!(self.node.operator.own_newest(*table, limits::MEMBER_TIMEOUT).await, Ok(None)) {
                 self.node.operator.flush_own().await.map_err(BackupError::failed)?;
@@ -188,6 +190,11 @@ impl Keeper {
         for part in join_all(linked).await {
             bytes += part??.bytes;
         }
+        // A drop may be the way to free a full disk, and the log's other replicas have the records too.
+        bytes += batches::add(node, id, records, self.space).unwrap_or_else(|error| {
+            slog::warn!(self.log, "the snapshot {id} lacks its logged batches: {error}"; "event" => "auto_snapshot_failed");
+            0
+        });
         let ((reply, sealed), about) =
             (Reply::pair(), SnapshotAbout { made: dropped.at, bytes, table: Some(dropped.title()) });
         drop(node.storage.identity.tell_forced(SealSnapshot { id, about, state_files: Vec::new(), reply }));

@@ -4,6 +4,7 @@
 //! (`keeper`). For a restore the snapshots of all members count as one backup (`members`).
 
 mod actor;
+mod batches;
 mod folder;
 mod keeper;
 pub(crate) mod members;

@@ -11,14 +11,14 @@ use kula_actor::{Pending, Reply};
 use kula_clock::Clock;
 use kula_lattice::{Mutation, Partition, RestoredGroup};
 use kula_placement::Ring;
-use kula_replica::{Origin, ReplicaError, Response, logs_changes};
+use kula_replica::{Origin, ReplicaError, Replicas, Response, logs_changes};
 use kula_schema::Table;
 use kula_storage::engine::{ChangeQuery, ChangesFrom, TokenSet, sstable::TokenSpan};
 use kula_streaming::{
     bulk::{BulkWrite, by_shard},
     parts::parts,
 };
-use kula_types::{DecoratedKey, Name, NodeId, TableId, Token};
+use kula_types::{DecoratedKey, Name, NodeId, TableId, Token, Window};
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::{Arc, OnceLock},
@@ -37,6 +37,8 @@ pub(super) struct Applier<'a> {
     batch: Vec<Encoded>,
     batch_bytes: usize,
     in_flight: VecDeque<Vec<Sent>>,
+    /// Whether only the change log gets the mutations, because the table takes the same rows as SSTables.
+    pub is_for_log: bool,
     /// As in `Report`.
     pub outran_archive: bool,
 }
@@ -75,6 +77,7 @@ impl<'a> Applier<'a> {
             batch: Vec::new(),
             batch_bytes: 0,
             in_flight: VecDeque::new(),
+            is_for_log: false,
             outran_archive: false,
         }
     }
@@ -86,7 +89,7 @@ impl<'a> Applier<'a> {
         (mut merge, sorted): (Merge<'b>, Option<Sorted>),
         shares: &[Share<'_>],
         members: &[NodeId],
-        convert: impl Fn(&mut Partition) -> Result<(), BackupError> + Sync,
+        convert: impl Fn(&DecoratedKey, &mut Partition) -> Result<(), BackupError> + Sync,
     ) -> Result<Done, BackupError> {
         let (ranges, progress) = (backup.ranges(), &self.context.pacer.control.progress);
         let owned = |share: &Share<'_>| {
@@ -136,10 +139,16 @@ impl<'a> Applier<'a> {
         Ok(Done { note: format!("partitions restored: {stored}{left_out}"), report: Some(report) })
     }
 
-    /// Whether a table with so many bytes in the backup is written as SSTables.
+    /// Whether a table with so many bytes in the backup is written as SSTables. A flush of rows would mix all time windows.
     fn takes_sstables(&self, table: &Table, bytes: u64) -> bool {
-        let is_logged = logs_changes(&self.ring, &self.node.schema.load(), table.id);
-        bytes >= self.node.piece_rules.sstables_from && self.ring.moves_sstables() && !is_logged
+        let has_windows = table.settings().window != Window::NONE && bytes > 0;
+        let is_large = bytes >= self.node.piece_rules.sstables_from;
+        self.ring.moves_sstables() && (has_windows || (is_large && !self.is_logged(table)))
+    }
+
+    /// Whether the table has a change feed or an archive now.
+    pub fn is_logged(&self, table: &Table) -> bool {
+        logs_changes(&self.ring, &self.node.schema.load(), table.id)
     }
 
     /// An applier for another thread.
@@ -236,7 +245,8 @@ impl<'a> Applier<'a> {
             sent.push(Sent { encoded, answer });
         }
         let batches = by_shard(requests, |token| self.node.replicas.index_of(token));
-        batches.into_iter().for_each(|(shard, requests)| self.node.replicas.submit(shard, requests));
+        let submit = if self.is_for_log { Replicas::submit_to_log } else { Replicas::submit };
+        batches.into_iter().for_each(|(shard, requests)| submit(&self.node.replicas, shard, requests));
         Ok(sent)
     }
 

@@ -5,13 +5,14 @@ use super::{
     apply::{Applier, Share},
 };
 use crate::{
-    Assignment, Backup, BackupError, Finding, Report, SourceSet, TableSource, Work,
+    Assignment, Backup, BackupError, Finding, Report, Repository, SourceSet, TableSource, Work,
     dropped::Members,
     limits,
     merge::Merge,
     survey::{self, Check, Survey},
-    table::{Conversion, ending, ledger, source_of},
+    table::{Conversion, Rules, ending, ledger, source_of},
 };
+use kula_clock::Clock;
 use kula_schema::Table;
 use kula_types::{NodeId, TableId};
 use kula_wire::verbs::backup::{TableRestoreId, TableRestoreState};
@@ -26,10 +27,15 @@ pub(super) fn run(context: &Context, order: Assignment) -> Result<Done, BackupEr
             survey.findings.into_iter().next().map_or(Ok(done), Err)
         }
         Work::Survey { source, table, sources } => {
-            let (count, Survey { findings, left_out }) = survey(context, source, table, Some(&sources), &members)?;
-            let note = format!("SSTables verified: {count}; damaged or missing objects: {}", findings.len());
-            let findings = findings.iter().take(limits::FINDINGS_MAX).map(Finding::from).collect();
-            Ok(Done { note, report: Some(Report { findings, left_out, ..Report::default() }) })
+            survey(context, source, table, Some(&sources), &members).map(reported)
+        }
+        Work::SurveyFor { source, restore, sources } => {
+            let surveyed = survey(context, source.clone(), Some(restore.source), Some(&sources), &members)?;
+            match check_rows(context, source, restore, &sources) {
+                // Some member reports that damage, and the restore itself checks the rows of the copies that remain.
+                Err(error) if !error.is_damage() => Err(error),
+                Ok(()) | Err(_) => Ok(reported(surveyed)),
+            }
         }
         Work::RestoreTable { source, restore, sources } => {
             let done = match ledger::state(&*context.node.disk, restore)? {
@@ -41,6 +47,12 @@ pub(super) fn run(context: &Context, order: Assignment) -> Result<Done, BackupEr
             Ok(done)
         }
     }
+}
+
+fn reported((count, Survey { findings, left_out }): (usize, Survey)) -> Done {
+    let note = format!("SSTables verified: {count}; damaged or missing objects: {}", findings.len());
+    let findings = findings.iter().take(limits::FINDINGS_MAX).map(Finding::from).collect();
+    Done { note, report: Some(Report { findings, left_out, ..Report::default() }) }
 }
 
 /// Surveys this member's own snapshot, or the SSTables and chunks of a backup that fall to it. Returns the number of SSTables too.
@@ -88,6 +100,59 @@ fn snapshots(context: &Context) -> Members {
     Members::new(context.node.clone(), context.kept.clone(), context.pacer.control.clone())
 }
 
+/// The copies that this member reads for its ranges of a table, and the store that has them.
+fn open<'a>(
+    context: &Context,
+    source: TableSource,
+    restore: TableRestoreId,
+    sources: Option<&SourceSet>,
+) -> Result<(Backup, Merge<'a>, Option<Repository>), BackupError> {
+    match source {
+        TableSource::Backup { store, backup: name } => {
+            let (repository, catalog) = (context.open(store)?, context.node.catalog());
+            let owned = kula_streaming::clean_up::owned(context.node.me, &catalog.ring, &catalog.schema);
+            let backup = Backup::of_order(&repository, &name, sources, &mut |sstable| {
+                sstable.table == restore.source
+                    && owned.get(&restore.target).is_none_or(|tokens| tokens.overlaps(sstable.meta.tokens()))
+            })?;
+            Ok((backup, Merge::new(&repository), Some(repository)))
+        }
+        TableSource::Snapshots { holders } => {
+            let snapshots = snapshots(context);
+            Ok((snapshots.of_order(restore.source, &holders, sources)?, Merge::new(&snapshots), None))
+        }
+    }
+}
+
+/// Reads this member's ranges as their restore will, and stores nothing. Fails at a row that the target does not take.
+fn check_rows(
+    context: &Context,
+    source: TableSource,
+    restore: TableRestoreId,
+    sources: &SourceSet,
+) -> Result<(), BackupError> {
+    let (backup, mut merge, repository) = open(context, source, restore, Some(sources))?;
+    let (node, catalog) = (&context.node, context.node.catalog());
+    let owned = kula_streaming::clean_up::owned(node.me, &catalog.ring, &catalog.schema);
+    let tables = backup.schema.table(restore.source).zip(catalog.schema.table(restore.target));
+    let Some(((table, target), owned)) = tables.zip(owned.get(&restore.target)) else { return Ok(()) };
+    let conversion = Conversion::new((&backup.schema, table), (&catalog.schema, target), restore)?;
+    let (rules, share) = (Rules::new(table, target), Share { table, owned, target });
+    let sorted = repository.map_or(Ok(None), |repository| context.sort(&repository, &backup, &[share]))?;
+    let archived = sorted.as_ref().map_or(Ok(Vec::new()), |sorted| sorted.open(table.id))?;
+    for range in backup.pieces(table, &backup.ranges()).into_iter().flat_map(|range| owned.within(range)) {
+        let archived = (&archived[..], backup.archive_is_stale_below(table, range));
+        for scanned in merge.read_with(table, range, &backup.sources(table, range), archived)? {
+            let (key, mut piece) = scanned?;
+            context.pacer.proceed()?;
+            kula_resources::courtesy::offer();
+            conversion.apply(&mut piece)?;
+            rules.check(&key, &piece, node.clock.wall())?;
+        }
+    }
+    Ok(())
+}
+
 fn restore_table(
     context: &Context,
     source: TableSource,
@@ -95,25 +160,7 @@ fn restore_table(
     sources: Option<&SourceSet>,
     members: &[NodeId],
 ) -> Result<Done, BackupError> {
-    let backup;
-    let mut repository = None;
-    let merge = match source {
-        TableSource::Backup { store, backup: name } => {
-            let repository = repository.insert(context.open(store)?);
-            let catalog = context.node.catalog();
-            let owned = kula_streaming::clean_up::owned(context.node.me, &catalog.ring, &catalog.schema);
-            backup = Backup::of_order(repository, &name, sources, &mut |sstable| {
-                sstable.table == restore.source
-                    && owned.get(&restore.target).is_none_or(|tokens| tokens.overlaps(sstable.meta.tokens()))
-            })?;
-            Merge::new(repository)
-        }
-        TableSource::Snapshots { holders } => {
-            let snapshots = snapshots(context);
-            backup = snapshots.of_order(restore.source, &holders, sources)?;
-            Merge::new(&snapshots)
-        }
-    };
+    let (backup, merge, repository) = open(context, source, restore, sources)?;
     let table = backup.schema.table(restore.source).ok_or_else(|| BackupError::failed("the backup lacks the table"))?;
     if !backup.has_data_of(table.id) {
         return Ok(Done { note: "partitions restored: 0".into(), report: Some(Report::default()) });
@@ -134,7 +181,10 @@ fn restore_table(
     let conversion = Conversion::new((&backup.schema, table), (&catalog.schema, target), restore)?;
     let owned = kula_streaming::clean_up::owned(node.me, &catalog.ring, &catalog.schema);
     let share = owned.get(&target.id).map(|owned| Share { table, owned, target });
-    let convert = |piece: &mut _| check_target().and_then(|()| conversion.apply(piece));
+    let (rules, now) = (Rules::new(table, target), node.clock.wall());
+    let convert = |key: &_, piece: &mut _| {
+        check_target().and_then(|()| conversion.apply(piece)).and_then(|()| rules.check(key, piece, now))
+    };
     let sorted = repository.map_or(Ok(None), |repository| context.sort(&repository, &backup, share.as_slice()))?;
     let done = Applier::new(context, catalog.ring.clone()).restore(
         &backup,

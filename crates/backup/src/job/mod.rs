@@ -10,6 +10,7 @@ pub(crate) mod send;
 pub(crate) mod snapshot;
 mod stage;
 mod table;
+pub(crate) mod windows;
 
 pub use pacer::Pacer;
 pub use snapshot::remove as remove_snapshot;
@@ -18,6 +19,7 @@ use crate::{
     AnyOrder, Backup, BackupError, JobKind, Node, Order, Report, Repository, Spawn, StoreAccess,
     archive::{Sorted, Sorter},
     background::Waiting,
+    batches::{self, keeping::Steps},
     dropped::Kept,
     limits,
     newest::NewestBackup,
@@ -31,14 +33,15 @@ use kula_wire::verbs::{backup::BackupState, tasks::TaskId};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// The surroundings of a job.
-struct Context {
-    node: Arc<Node>,
+pub(crate) struct Context {
+    pub node: Arc<Node>,
     roles: RoleStore,
-    entropy: Arc<dyn Entropy>,
+    pub entropy: Arc<dyn Entropy>,
     kept: Kept,
-    pacer: Pacer,
-    waiting: Waiting,
-    space: SpaceRule,
+    pub pacer: Pacer,
+    pub steps: Steps,
+    pub waiting: Waiting,
+    pub space: SpaceRule,
 }
 
 /// The end of a job that has succeeded.
@@ -55,11 +58,11 @@ pub(crate) fn run(
     kept: Kept,
     newest: &NewestBackup,
     order: AnyOrder,
-    pacer: Pacer,
+    (pacer, steps): (Pacer, Steps),
 ) -> Result<Done, BackupError> {
     let Spawn { node, roles, entropy, storage, .. } = parts;
     let space = SpaceRule::new(storage.reserve, storage.commitlog_segment);
-    let context = Context { node, roles, entropy, kept, pacer, waiting: Waiting::new()?, space };
+    let context = Context { node, roles, entropy, kept, pacer, steps, waiting: Waiting::new()?, space };
     let end = match order {
         AnyOrder::Whole(Order { store, job, sources }) => context.open(store).and_then(|repository| match job.kind {
             JobKind::Backup => send::run(&context, &repository, &job, newest).map(|note| Done { note, report: None }),
@@ -83,7 +86,7 @@ impl Context {
         Repository::of_job(store, self.pacer.control.clone(), self.entropy.clone(), memory)
     }
 
-    /// Sorts the archive's writes to these shares; None for a backup without an archive.
+    /// Sorts the archive's writes to these shares, with those of its logged batches; None for a backup without an archive.
     fn sort(
         &self,
         repository: &Repository,
@@ -102,8 +105,20 @@ impl Context {
         let mut sorter = Sorter::new(self.node.disk.clone(), self.space, sort_bytes)?;
         let progress = &self.pacer.control.progress;
         progress.expect(replay.stored_bytes(&replay.chunks));
+        let log = backup.schema.batch_log();
+        let table = |id| backup.schema.table(id).filter(|it| owned.contains_key(&id) && backup.schema.archives(it));
+        let mut add = |write: &[u8]| match log.as_ref().and_then(|log| batches::record_of(log, write)) {
+            Some(record) => batches::parts(record, &backup.ring, &replay.base_schema, table)
+                .filter(|part| owned[&part.table].contains(part.token))
+                .try_for_each(|part| sorter.add(&part.encode())),
+            None if is_own(&write) => sorter.add(write),
+            None => Ok(()),
+        };
+        backup.late_records(repository)?.iter().try_for_each(|write| add(write))?;
         replay.read(repository, &replay.chunks, |bytes, writes| {
-            writes.filter(is_own).try_for_each(|write| sorter.add(write))?;
+            for write in writes {
+                add(write)?;
+            }
             progress.advance(bytes);
             self.pacer.proceed()
         })?;

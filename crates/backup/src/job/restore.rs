@@ -98,7 +98,7 @@ pub(super) fn run(
     let share = |table| Some(Share { table, owned: owned.get(&table.id)?, target: table });
     let shares = Vec::from_iter(backup.schema.tables().map(|table| &**table).filter_map(share));
     let sources = (Merge::new(repository), context.sort(repository, &backup, &shares)?);
-    let done = Applier::new(context, ring).restore(&backup, sources, &shares, &job.nodes(), |_| Ok(()))?;
+    let done = Applier::new(context, ring).restore(&backup, sources, &shares, &job.nodes(), |_, _| Ok(()))?;
     if !waiting.until(context.roles.join(&backup.roles)) {
         return Err(BackupError::failed("the roles of the backup cannot be stored"));
     }

@@ -3,6 +3,7 @@
 use super::Context;
 use crate::{
     Anchor, BackupError, BackupName, Job, Node, Repository,
+    batches::keeping::{Keeping, Step},
     format::{Base64, Content, Part, StoredSstable},
     limits,
     table::ledger,
@@ -46,14 +47,21 @@ pub(super) fn take(context: &Context, repository: &Repository, job: &Job) -> Res
     let stored = atomic::read_atomic(disk, &file, FORMAT).ok().flatten();
     let earlier = stored.and_then(|json| serde_json::from_slice::<Draft>(&json).ok());
     if let Some(draft) = earlier.filter(|draft| draft.backup == job.backup) {
+        context.steps.reach(Step::Taken, draft.part.batches.as_ref().map_or(0, |kept| kept.attempt));
         return Ok(draft.part);
     }
     // The archive is listed first, so no clock has to tell that its chains began before the snapshot.
     let ring = context.node.ring.load();
     let chains = if ring.logs_changes() { repository.archive()?.chains(ring.cluster) } else { BTreeMap::new() };
+    let keeping = ring.archives_batches().then(|| Keeping::begin(context, job)).transpose()?;
     for _ in 0..limits::SNAPSHOT_ATTEMPTS_MAX {
         context.pacer.proceed()?;
-        let Some(part) = attempt(context, job)? else { continue };
+        let Some(mut part) = attempt(context, job)? else { continue };
+        if let Some(keeping) = keeping {
+            let (kept, sstables) = keeping.finish(ID, &kula_schema::form::decode(&part.schema.0)?)?;
+            part.batches = Some(kept);
+            part.sstables.extend(sstables);
+        }
         let anchor = Anchor::new(chains, context.node.clock.wall());
         let draft = Draft { backup: job.backup.clone(), part: Part { anchor, ..part } };
         let json = serde_json::to_vec(&draft)?;
@@ -108,6 +116,7 @@ fn attempt(context: &Context, job: &Job) -> Result<Option<Part>, BackupError> {
         sstables: Vec::new(),
         sent_bytes: 0,
         anchor: None,
+        batches: None,
     };
     for table in schema.tables() {
         incomplete.of(table.id).spans().iter().for_each(|tokens| part.lacks(table.id, false, *tokens));

@@ -7,7 +7,7 @@ use kula_clock::Clock;
 use kula_replica::{AdoptionRefused, AdoptionTerms, adopt_all};
 use kula_storage::{
     MoveRequest, StorageError,
-    engine::{Staged, Staging, StagingError, StagingTerms},
+    engine::{Staged, Staging, StagingError, StagingTerms, sstable::Sstable},
 };
 use kula_types::TableId;
 use std::ops::ControlFlow;
@@ -48,17 +48,38 @@ pub(super) fn await_room(context: &Context) -> Result<(), BackupError> {
     Ok(())
 }
 
-pub(super) fn finish(context: &Context, staging: Staging<'_>) -> Result<Vec<Staged>, StagingError> {
-    staging.finish(&mut |_| {
+/// Staged SSTables that no shard was asked to adopt. Dropping it deletes them, so a job that fails leaves none.
+pub(super) struct Unadopted<'a> {
+    context: &'a Context,
+    staged: Vec<Staged>,
+}
+
+impl Unadopted<'_> {
+    pub fn open(&self) -> Result<Vec<Sstable>, BackupError> {
+        let of_shards = self.staged.iter().map(|staged| staged.open(&*self.context.node.disk));
+        Ok(of_shards.collect::<Result<Vec<_>, _>>()?.into_iter().flatten().collect())
+    }
+}
+
+impl Drop for Unadopted<'_> {
+    fn drop(&mut self) {
+        self.staged.iter().for_each(|staged| staged.discard(&*self.context.node.disk));
+    }
+}
+
+pub(super) fn finish<'a>(context: &'a Context, staging: Staging<'_>) -> Result<Unadopted<'a>, StagingError> {
+    let staged = staging.finish(&mut |_| {
         kula_resources::courtesy::offer();
         if context.pacer.proceed().is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-    })
+    })?;
+    Ok(Unadopted { context, staged })
 }
 
 /// Makes the SSTables live. Returns false if the data must be written again as rows.
-pub(super) fn adopt(context: &Context, staged: &[Staged], terms: &AdoptionTerms) -> Result<bool, BackupError> {
+pub(super) fn adopt(mut unadopted: Unadopted<'_>, terms: &AdoptionTerms) -> Result<bool, BackupError> {
+    let (context, staged) = (unadopted.context, std::mem::take(&mut unadopted.staged));
     let Node { disk, replicas, .. } = &*context.node;
-    match context.waiting.until(adopt_all(staged, terms, &**disk, |adopt| replicas.adopt(adopt)))? {
+    match context.waiting.until(adopt_all(&staged, terms, &**disk, |adopt| replicas.adopt(adopt)))? {
         // The rows of a dropped table are dropped on their way too.
         None | Some(AdoptionRefused::Dropped) => Ok(true),
         Some(AdoptionRefused::Logged | AdoptionRefused::Outdated) => Ok(false),

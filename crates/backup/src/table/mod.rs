@@ -10,10 +10,12 @@ mod find;
 pub(crate) mod ledger;
 mod request;
 pub(crate) mod reservation;
+mod rules;
 mod start;
 
 pub(crate) use conversion::Conversion;
 pub use request::{TableRequest, TableRestore};
+pub(crate) use rules::Rules;
 
 use crate::{BackupError, Node, limits};
 use kula_catalog::Command;

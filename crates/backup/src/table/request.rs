@@ -67,6 +67,9 @@ pub struct TableRestore {
     /// The materialized views that were created with the target.
     #[serde(default)]
     pub views: Vec<Name>,
+    /// Whether a survey also checks the rows, because the target has rules that the source lacked.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub checks_rows: bool,
 }
 
 impl TableRestore {
@@ -77,6 +80,7 @@ impl TableRestore {
             None => TableSource::Snapshots { holders: self.holders.clone() },
         };
         self.started.with(match self.sources.clone() {
+            Some(sources) if self.checks_rows => Work::SurveyFor { source, restore: self.restore, sources },
             Some(sources) if request.surveys => Work::Survey { source, table: Some(self.restore.source), sources },
             sources => Work::RestoreTable { source, restore: self.restore, sources },
         })

@@ -1,7 +1,7 @@
 //! The start of a table's restore: checks everything, and only then makes the table that takes the data and orders the members.
 
 use super::{
-    Conversion, TableRequest, TableRestore,
+    Conversion, Rules, TableRequest, TableRestore,
     admission::{Admission, admit, admit_to_time},
     change_schema,
     find::Found,
@@ -131,6 +131,10 @@ impl Backups {
             masked: Some(masked.chain(added_masks.clone()).collect()),
             added_masks,
             views: target.table.views().filter(|_| is_created).map(|(name, _)| name.clone()).collect(),
+            checks_rows: request.surveys
+                && !is_created
+                && ring.checks_restored_rows()
+                && !Rules::new(&found.table, &target.table).is_empty(),
             from: found.from,
             snapshot: found.snapshot,
             other_snapshots: found.other_snapshots,

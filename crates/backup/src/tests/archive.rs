@@ -2,6 +2,7 @@
 
 mod alternatives;
 mod breaks;
+mod late_records;
 
 use super::*;
 use crate::{
@@ -29,6 +30,8 @@ struct World {
     lag: i64,
     /// The time of each write, whose number is its content.
     writes: Vec<i64>,
+    /// The writes that have another content.
+    contents: BTreeMap<usize, Vec<u8>>,
     /// The first write that the nodes' logs still have.
     trimmed: usize,
     followers: [Option<(Chunker, Uploader)>; 2],
@@ -54,6 +57,7 @@ impl World {
             now: START,
             lag: 0,
             writes,
+            contents: BTreeMap::new(),
             trimmed: 0,
             followers,
             parts,
@@ -92,7 +96,9 @@ impl World {
             }
             let mut writes = Vec::new();
             let from = chunker.cursor().map_or(self.writes.len(), |cursor| cursor.parse().unwrap());
-            (from..end).filter(is_own).for_each(|number| put_field(&number.to_le_bytes(), &mut writes));
+            for number in (from..end).filter(is_own) {
+                put_field(self.contents.get(&number).map_or(&number.to_le_bytes()[..], Vec::as_slice), &mut writes);
+            }
             let head = BatchHead {
                 cluster: self.ring.cluster,
                 cursor: end.to_string(),

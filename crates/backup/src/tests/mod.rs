@@ -1,6 +1,7 @@
 //! Backups without nodes: parts that are made by hand, and a store on a simulated disk.
 
 mod archive;
+mod batches;
 mod clouds;
 mod contract;
 mod coverage;
@@ -17,6 +18,7 @@ mod restored;
 mod reuse;
 mod sort;
 mod tables;
+mod windows;
 
 use crate::{
     Backup, BackupError, BackupName, Location, Repository, StoreAccess, StoreUrl,
@@ -90,6 +92,7 @@ fn snapshots(ring: &Ring) -> Vec<NodeSnapshot> {
         sstables: Vec::new(),
         sent_bytes: 0,
         anchor: None,
+        batches: None,
     };
     ring.nodes.iter().map(|node| NodeSnapshot::decode(node.id, part.clone()).unwrap()).collect()
 }

@@ -11,7 +11,7 @@ mod encode;
 mod lease;
 mod once;
 mod renew;
-mod rows;
+pub(crate) mod rows;
 mod stamper;
 
 pub use date::{above_seal, above_truncates, check_truncate};

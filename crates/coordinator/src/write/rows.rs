@@ -16,7 +16,7 @@ use std::ops::Bound;
 
 /// The date and lifetime of changes that have none of their own.
 #[derive(Clone, Copy)]
-pub(super) struct Defaults {
+pub(crate) struct Defaults {
     pub date: Timestamp,
     pub expires: Option<Timestamp>,
     /// The cluster's time, from which lifetimes count.
@@ -105,7 +105,7 @@ pub(super) fn touched(changes: &[RowChange]) -> Slice {
 
 /// The changes as one delta. `op_id` is carried by the marker of the row if the write only inserts one, and else by that
 /// of the static row.
-pub(super) fn delta(mut changes: Vec<RowChange>, op_id: Option<OpId>, defaults: Defaults) -> Partition {
+pub(crate) fn delta(mut changes: Vec<RowChange>, op_id: Option<OpId>, defaults: Defaults) -> Partition {
     let is_insert = matches!(&changes[..], [RowChange { timestamp: None, action: RowAction::Insert { .. }, .. }]);
     let (in_row, in_statics) = if is_insert { (op_id, None) } else { (None, op_id) };
     if planted(Mutant::LastChangeLost) && changes.len() > 1 {
@@ -152,7 +152,7 @@ pub(super) struct ChangeKeys {
 
 impl Defaults {
     #[inline]
-    pub fn keys_of(&self, change: &RowChange) -> ChangeKeys {
+    pub(super) fn keys_of(&self, change: &RowChange) -> ChangeKeys {
         let mut date = change.timestamp.unwrap_or(self.date);
         if planted(Mutant::OwnTimestampCapped) {
             date = date.min(self.date);

@@ -3,12 +3,13 @@
 //! The log is a simple last-writer-wins table: a key for each slot, and the record of the batch that uses it as the value.
 //! This module decides the order of the writes; how a write reaches its owners is up to a `Cluster`.
 
-mod record;
 mod run;
 mod slots;
 #[cfg(test)]
 mod tests;
 
-pub use record::{Record, RecordError, RecordedWrite};
-pub use run::{BatchError, Cluster, Durability, carry_out, carry_out_again, clear_leftover, horizon_over, record_in};
+pub use kula_coordinator::batch_record::{Record, RecordError, RecordedWrite};
+pub use run::{
+    BatchError, Cluster, Durability, carry_out, carry_out_again, clear_leftover, horizon_over, is_old, record_in,
+};
 pub use slots::{Leftover, Slot, Slots};

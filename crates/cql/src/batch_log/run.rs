@@ -3,7 +3,7 @@
 //! Each attempt fixes the epochs of its writes first, and then makes sure that the record is in the log. So a round that
 //! finds no record knows that its next fence refuses whatever a paused node may still send.
 
-use super::{Leftover, Record, RecordError, RecordedWrite, Slot, record};
+use super::{Leftover, Record, RecordError, RecordedWrite, Slot};
 use crate::{
     limits::{BATCH_ATTEMPTS_MAX, BATCH_FAILURES_MAX, PARTITIONS_AT_ONCE, REPLAY_TRIES_MAX},
     modify::PartitionWrite,
@@ -11,7 +11,7 @@ use crate::{
 };
 use bytes::Bytes;
 use futures::future::join_all;
-use kula_coordinator::{CellChange, RowAction, RowChange};
+use kula_coordinator::{CellChange, RowAction, RowChange, batch_record};
 use kula_fault::{Mutant, planted};
 use kula_lattice::{CellId, Partition};
 use kula_schema::Table;
@@ -30,11 +30,9 @@ use std::{
 /// work, or is gone.
 const OLD_AFTER: Duration = Duration::from_millis(2 * DEADLINE_MS_MAX);
 
-impl Record {
-    /// Whether another node may carry the batch out.
-    pub fn is_old(&self, now: Timestamp) -> bool {
-        self.date.saturating_add(OLD_AFTER) <= now
-    }
+/// Whether another node may carry the batch out.
+pub fn is_old(record: &Record, now: Timestamp) -> bool {
+    record.date.saturating_add(OLD_AFTER) <= now
 }
 
 /// The cluster, which applies the changes of each partition.
@@ -46,6 +44,11 @@ pub trait Cluster {
 
     /// Whether finders of an earlier release may run, which discard the records that a fence has passed.
     fn has_discards(&self) -> bool {
+        false
+    }
+
+    /// Whether the table was dropped or truncated, and its snapshots take the batches that the log has.
+    fn has_ended(&self, _: &Table) -> bool {
         false
     }
 
@@ -98,7 +101,7 @@ pub async fn carry_out<C: Cluster>(
     for change in writes.iter_mut().flat_map(|write| &mut write.changes) {
         change.timestamp.get_or_insert(slot.date());
     }
-    let record = record::encode(slot.date(), writes.iter().map(|it| (it.table.id, &it.key, &it.changes[..])));
+    let record = batch_record::encode(slot.date(), writes.iter().map(|it| (it.table.id, &it.key, &it.changes[..])));
     let mut stored = store(log, slot.key(), slot.date(), record).map_err(BatchError::Refused)?;
     if planted(Mutant::BatchNotLogged) {
         stored = clear(log, slot.key(), slot.date());
@@ -111,8 +114,10 @@ pub async fn carry_out<C: Cluster>(
     cluster.write(stored, Durability::Quorum, None).await.map_err(BatchError::Log)?;
     batch.write_changes(epochs, Durability::OfRequest).await.map_err(BatchError::Late)?;
     // Without a clear the batch is carried out once more, which changes nothing.
-    let is_reusable = slot.is_busy || batch.clear().await.is_ok();
-    slot.finished = slot.is_busy.then_some(slot.date());
+    let is_awaited = batch.writes.iter().any(|write| cluster.has_ended(&write.table));
+    let stays = slot.is_busy || is_awaited;
+    let is_reusable = stays || batch.clear().await.is_ok();
+    (slot.finished, slot.is_awaited) = (stays.then_some(slot.date()), is_awaited);
     Ok(is_reusable.then_some(slot))
 }
 
@@ -132,7 +137,7 @@ pub async fn carry_out_again<C: Cluster>(
     table: impl Fn(TableId) -> Option<Arc<Table>>,
     now: Timestamp,
 ) -> Result<bool, BatchError<C::Error>> {
-    if !record.is_old(now) {
+    if !is_old(&record, now) {
         return Ok(false);
     }
     let stored = store(log, slot, record.date, record.encode()).map_err(BatchError::Refused)?;
@@ -260,10 +265,7 @@ pub fn horizon_over(writes: &[PartitionWrite], phase: impl Fn(&Seal) -> Option<H
 
 /// The record in a partition of the log; none if the slot is free.
 pub fn record_in(log: &Table, partition: &Partition, now: Timestamp) -> Option<Result<Record, RecordError>> {
-    let view = partition.view(now, None);
-    let (_, row) = view.rows.first()?;
-    let value = row.cell(&CellId::simple(log.value_column()))?.lww.as_ref()?.body.bytes()?;
-    Some(Record::decode(value))
+    Record::in_slot(log, partition, now)
 }
 
 /// The change with the lifetime that is left. A value that has expired is written too, because it still replaces an

@@ -27,6 +27,8 @@ pub struct Slot {
     pub(super) is_busy: bool,
     /// Date of a finished batch whose record is not cleared yet.
     pub(super) finished: Option<Timestamp>,
+    /// Whether that batch has met a truncate or a drop, whose snapshots may have only some of its parts and need its record.
+    pub is_awaited: bool,
 }
 
 /// The record of a finished batch, which no later batch has cleared.
@@ -106,7 +108,7 @@ impl Slots {
 
 impl Slot {
     fn new(key: PartitionKey, date: Timestamp) -> Slot {
-        Slot { key, date, is_busy: false, finished: None }
+        Slot { key, date, is_busy: false, finished: None, is_awaited: false }
     }
 
     /// The record that must be cleared if no batch stores another one here.

@@ -1,6 +1,9 @@
 //! Batches over partitions in memory, with writes that are lost and processes that die.
 
-use super::{BatchError, Cluster, Durability, Record, Slots, carry_out, carry_out_again, clear_leftover, record_in};
+use super::{
+    BatchError, Cluster, Durability, Record, RecordedWrite, Slots, carry_out, carry_out_again, clear_leftover,
+    record_in,
+};
 use crate::{
     fixture::{NOW, delta, moment, planned},
     modify::{Lists, PartitionWrite},
@@ -8,6 +11,7 @@ use crate::{
 };
 use bytes::Bytes;
 use futures::FutureExt;
+use kula_coordinator::RowChange;
 use kula_lattice::{Join, Partition};
 use kula_schema::{BatchOutline, Table, TableKind};
 use kula_types::{Actor, Dot, Key, PartitionKey, TableId, Timestamp};
@@ -235,7 +239,7 @@ proptest! {
 
     #[test]
     fn any_bytes_are_a_record_or_refused(at in 0usize..400, byte: u8, length in 0usize..400) {
-        let mut bytes = Record::new(self::at(0), &writes(1)).encode().to_vec();
+        let mut bytes = record_of(self::at(0), &writes(1)).encode().to_vec();
         let position = at % bytes.len();
         bytes[position] = byte;
         bytes.truncate(length);
@@ -244,6 +248,17 @@ proptest! {
             prop_assert_eq!(record.encode(), bytes);
         }
     }
+}
+
+/// Changes without a date of their own get that of the batch.
+fn record_of(date: Timestamp, writes: &[PartitionWrite]) -> Record {
+    let dated = |change: &RowChange| RowChange { timestamp: change.timestamp.or(Some(date)), ..change.clone() };
+    let recorded = |write: &PartitionWrite| RecordedWrite {
+        table: write.table.id,
+        key: write.key.clone(),
+        changes: write.changes.iter().map(dated).collect(),
+    };
+    Record { date, writes: writes.iter().map(recorded).collect() }
 }
 
 #[test]
@@ -264,7 +279,7 @@ fn every_change_comes_back_from_its_record() {
     for line in include_str!("../../testdata/writes.txt").lines().filter(|line| crate::syntax::parse(line).is_ok()) {
         let writes = planned(line)
             .and_then(|plan| plan.writes(Context { bound: &[], inputs: &[], moment: &moment() }, &Lists::default()));
-        let record = Record::new(at(0), &writes.unwrap_or_default());
+        let record = record_of(at(0), &writes.unwrap_or_default());
         assert_eq!(Record::decode(&record.encode()), Ok(record.clone()), "{line}");
         assert_eq!(BatchOutline::decode(&record.encode()), Some(outline(record.clone())), "{line}");
         count += record.writes.len();
@@ -277,7 +292,7 @@ fn every_change_comes_back_from_its_record() {
 fn a_record_has_its_golden_bytes() {
     let plan = planned("DELETE FROM people USING TIMESTAMP 5 WHERE id = 1").unwrap();
     let writes = plan.writes(Context { bound: &[], inputs: &[], moment: &moment() }, &Lists::default()).unwrap();
-    let bytes = Record::new(Timestamp::from_micros(7).unwrap(), &writes).encode();
+    let bytes = record_of(Timestamp::from_micros(7).unwrap(), &writes).encode();
     let expected = [
         &[1, 0, 0, 0, 0, 0, 0, 0, 7, 0, 0, 0, 1][..],
         &writes[0].table.id.0,

@@ -304,6 +304,10 @@ impl batch_log::Cluster for Cluster<'_> {
         !self.coordinators().ring().peek().forgets_history() && self.coordinators().schema().peek().eras().is_none()
     }
 
+    fn has_ended(&self, table: &Table) -> bool {
+        self.coordinators().schema().peek().is_dropped(table.id) && self.coordinators().ring().peek().archives_batches()
+    }
+
     /// A scan asks the replicas that the search has asked, so it finds a record that only one of them has.
     async fn read_slot(&self, log: &Arc<Table>, slot: &PartitionKey) -> Result<Option<Timestamp>, Failure> {
         let token = self.coordinators().ring().peek().token(slot);

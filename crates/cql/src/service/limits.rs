@@ -45,6 +45,9 @@ pub const SHOWN_TEXT_CHARS_MAX: usize = 400;
 pub const BATCH_SEARCH_EVERY: Duration = Duration::from_secs(30);
 /// Time that a stop waits until the records of finished batches are cleared. Those that stay are replayed.
 pub const LAST_CLEARS_TIME_MAX: Duration = Duration::from_secs(2);
+
+/// Time for which the record of a batch that has met a truncate stays in the log. The snapshots read the log within 5 s.
+pub const RECORD_AWAITED_FOR: Duration = Duration::from_secs(20);
 /// Pause before the first search. A node that starts may be the owner for which a batch has waited.
 pub const BATCH_SEARCH_FIRST: Duration = Duration::from_secs(2);
 /// Unreadable ranges of the batch log that one warning names. It counts the others.

@@ -41,6 +41,18 @@ impl LogSlots {
     }
 }
 
+/// Takes back the slot of a finished batch, once no snapshot needs its record any more.
+pub fn give_back(shared: &Arc<Shared>, slot: Slot) {
+    if !slot.is_awaited {
+        return shared.slots.give_back(slot);
+    }
+    let shared = shared.clone();
+    tokio::task::spawn_local(async move {
+        tokio::time::sleep(limits::RECORD_AWAITED_FOR).await;
+        shared.slots.give_back(slot);
+    });
+}
+
 pub async fn keep_clearing(shared: Arc<Shared>) {
     loop {
         clear(&shared).await;

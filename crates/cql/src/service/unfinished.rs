@@ -105,7 +105,7 @@ async fn search(cluster: Cluster<'_>, log: &Arc<Table>, tokens: Tokens, copies: 
         let page = cluster.list_rows(log, scan, None, copies == Copies::Own).await?;
         for entry in &page.entries {
             match batch_log::record_in(log, &entry.partition, page.visible_at) {
-                Some(Ok(record)) if record.is_old(page.visible_at) => match copies {
+                Some(Ok(record)) if batch_log::is_old(&record, page.visible_at) => match copies {
                     // This node may have missed the record's deletion. The scan asks this node too, so it still finds a
                     // record that no other has.
                     Copies::Own => {

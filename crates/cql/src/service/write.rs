@@ -3,6 +3,7 @@
 use super::{
     cluster::Cluster,
     failure::{self, Failure},
+    log_slots,
     statement::Statement,
     stored,
 };
@@ -249,7 +250,7 @@ async fn logged(cluster: Cluster<'_>, mut writes: Vec<PartitionWrite>) -> Result
     }
     match outcome {
         Ok(free) => {
-            free.into_iter().for_each(|slot| shared.slots.give_back(slot));
+            free.into_iter().for_each(|slot| log_slots::give_back(shared, slot));
             Ok(())
         }
         Err(BatchError::Refused(refusal)) => Err(failure::of_refusal(&refusal, "")),

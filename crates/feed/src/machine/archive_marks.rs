@@ -6,6 +6,7 @@
 use super::progress::{Gap, Progress};
 use crate::limits;
 use kula_placement::{Mode, Ring};
+use kula_schema::BATCH_LOG_KEYSPACE;
 use kula_types::{Name, TableId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,7 +38,7 @@ pub struct ArchiveMarks {
     /// The time since which the marks wait for a keyspace that lags.
     #[serde(skip)]
     waits_since: Option<Timestamp>,
-    /// The keyspaces that have archived tables.
+    /// The keyspaces that have archived tables, and that of the batch log.
     #[serde(skip)]
     keyspaces: BTreeSet<Name>,
     #[serde(skip)]
@@ -74,10 +75,19 @@ impl ArchiveMarks {
         *self.sloppy.get(keyspace)?
     }
 
+    /// The keyspaces of users. The marks also wait for the batch log's, but that one ends no chain, and no catalog names it.
+    fn of_users(&self) -> impl Iterator<Item = &Name> {
+        self.keyspaces.iter().filter(|name| name.as_str() != BATCH_LOG_KEYSPACE)
+    }
+
+    fn is_of_users(&self, keyspace: &Name) -> bool {
+        self.keyspaces.contains(keyspace) && keyspace.as_str() != BATCH_LOG_KEYSPACE
+    }
+
     /// The keyspaces that decide whether the archive goes on: those in use, or all if none is in use.
     fn leading(&self) -> Vec<&Name> {
-        let used = Vec::from_iter(self.keyspaces.iter().filter(|name| self.unused_since(name).is_none()));
-        if used.is_empty() { self.keyspaces.iter().collect() } else { used }
+        let used = Vec::from_iter(self.of_users().filter(|name| self.unused_since(name).is_none()));
+        if used.is_empty() { self.of_users().collect() } else { used }
     }
 
     pub fn can_begin(&self, progress: &Progress) -> bool {
@@ -97,7 +107,7 @@ impl ArchiveMarks {
             let recently = Some(now.saturating_sub(limits::WRITE_SPAN));
             let is_lost = |name: &Name| self.short.get(name).is_some_and(|short| short.lost_until >= recently);
             // An unused keyspace ends no chain even if it is the only one, because a strict one may be created next.
-            let is_used = self.keyspaces.contains(name) && self.unused_since(name).is_none();
+            let is_used = self.is_of_users(name) && self.unused_since(name).is_none();
             if !self.may_leave_out || (is_used && self.leading().into_iter().all(is_lost)) {
                 return Err(gap);
             }
@@ -129,7 +139,7 @@ impl ArchiveMarks {
         // Unused keyspaces hold no mark back even if they are the only ones: the last table in use may just have been dropped.
         let lately = Some(now.saturating_sub(limits::KEYSPACE_LAG_MAX));
         let is_idle = |name: &Name| self.unused_since(name).is_some() && progress.has_replicas(name, lately);
-        let near = if self.may_leave_out && self.keyspaces.iter().all(is_idle) {
+        let near = if self.may_leave_out && self.of_users().all(is_idle) {
             lately
         } else {
             self.leading().into_iter().filter_map(time).max().map(|it| it.saturating_sub(limits::KEYSPACE_LAG_MAX))
@@ -163,6 +173,6 @@ impl ArchiveMarks {
             let is_read = || short.complete_until.is_none() || progress.has_replicas(name, until);
             (name.clone(), Shortfall { unused_since: self.unused_since(name).filter(|_| is_read()), ..*short })
         };
-        self.short.iter().filter(|(name, _)| self.keyspaces.contains(*name)).map(shown).collect()
+        self.short.iter().filter(|(name, _)| self.is_of_users(name)).map(shown).collect()
     }
 }

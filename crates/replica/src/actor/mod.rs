@@ -40,7 +40,10 @@ use kula_wire::Service;
 use std::{
     collections::BTreeSet,
     mem,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 pub struct ReplicaActor {
@@ -63,6 +66,8 @@ pub struct ReplicaActor {
     effects: Effects,
     metrics: Metrics,
     late_log: LateLog,
+    /// As in `Replicas`.
+    keeps_records: Arc<AtomicBool>,
 }
 
 /// The parts of a node that its replicas need.
@@ -98,6 +103,8 @@ pub struct Replicas {
     votes: Arc<OnceLock<Box<dyn Votes>>>,
     /// Dropped tables whose files stay until they are in a snapshot.
     spared: Arc<Mutex<BTreeSet<TableId>>>,
+    /// Whether a backup wants the records of the batch log in the change log.
+    keeps_records: Arc<AtomicBool>,
 }
 
 /// Creates the actors `replica/0` to `replica/n` and `replica/inbound`. Must be called before the supervisor tree runs.
@@ -117,12 +124,14 @@ pub fn spawn_with(spawn: Spawn, more_inbound: Vec<ActorThread>, registry: &Regis
     let schema_state: Snapshot<SchemaState> = Snapshot::new(Arc::default());
     let restoring: Snapshot<Restoring> = Snapshot::new(Arc::default());
     let mailbox = MailboxConfig { cap: limits::MAILBOX };
+    let keeps_records = Arc::<AtomicBool>::default();
     let beside = |(index, (thread, shard)): (usize, (ActorThread, ActorRef<ShardActor>))| {
         let path: Arc<str> = format!("replica/{index}").into();
         let (ring, schema, metrics, restoring) = (ring.clone(), schema.clone(), metrics.clone(), restoring.clone());
         let (clock, schema_state, log) = (Arc::clone(&clock), schema_state.clone(), log.clone());
         let (ring_actor, catalog_actor, storage) = (ring_actor.clone(), catalog_actor.clone(), storage.clone());
         let (shard_of, name, handoff) = (Arc::clone(&shard_of), Arc::clone(&path), handoff.clone());
+        let keeps_records = keeps_records.clone();
         child(registry, &path, mailbox, OnPanic::Fence, thread, move || ReplicaActor {
             machine: Machine::new(Arc::clone(&name), index, Arc::clone(&shard_of)).of_node(me),
             ring: ring.clone(),
@@ -140,6 +149,7 @@ pub fn spawn_with(spawn: Spawn, more_inbound: Vec<ActorThread>, registry: &Regis
             effects: Effects::default(),
             metrics: metrics.clone(),
             late_log: LateLog::new(log.clone()),
+            keeps_records: keeps_records.clone(),
         })
     };
     let (handles, mut specs): (Vec<_>, Vec<_>) = threads.into_iter().zip(handles).enumerate().map(beside).unzip();
@@ -152,6 +162,7 @@ pub fn spawn_with(spawn: Spawn, more_inbound: Vec<ActorThread>, registry: &Regis
         catalog: catalog_actor.clone(),
         votes: Arc::default(),
         spared: Arc::default(),
+        keeps_records,
     };
 
     let (mailbox, mut subscribers) = (MailboxConfig { cap: limits::INBOUND_MAILBOX }, Vec::new());
@@ -186,6 +197,16 @@ impl Replicas {
         if let Err(refused) = self.handles[index].try_tell(ReplicaBatch { requests }) {
             refused.message.refuse(&refused.error);
         }
+    }
+
+    /// As `submit`, for restored rows that enter their table as SSTables. Only the change log gets these mutations.
+    pub fn submit_to_log(&self, index: usize, requests: Vec<ReplicaRequest>) {
+        apply_to(&self.shards[index], requests.into_iter().filter_map(copies::for_log_alone).collect());
+    }
+
+    /// Begins or ends the logging of the batch log's records for a backup. It holds for all writes after the next `settle`.
+    pub fn keep_records(&self, are_kept: bool) {
+        self.keeps_records.store(are_kept, Ordering::Release);
     }
 
     /// Sends staged SSTables to the replica of their shard.
@@ -302,7 +323,7 @@ impl ReplicaActor {
         while let Some(late) = self.effects.late.pop() {
             self.late_log.warn(self.clock.mono(), late);
         }
-        let Effects { apply, guests, drop: dropped, read, ranges, searches, pull_ring, pull_schema, .. } =
+        let Effects { mut apply, guests, drop: dropped, read, ranges, searches, pull_ring, pull_schema, .. } =
             mem::take(&mut self.effects);
         // A busy actor may refuse the message. The next request that reveals the gap sends it again.
         if let Some(from) = pull_ring {
@@ -317,6 +338,8 @@ impl ReplicaActor {
             drop(self.shard.tell_forced(DropTables { tables: dropped }));
         }
         if !apply.is_empty() {
+            let are_kept = self.keeps_records.load(Ordering::Acquire);
+            copies::log_records(&self.ring.peek(), &self.schema.peek(), are_kept, &mut apply);
             apply_to(&self.shard, apply);
         }
         if !guests.is_empty() {

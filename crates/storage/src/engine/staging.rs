@@ -44,10 +44,10 @@ pub struct StagingTerms {
 pub struct Staging<'a> {
     disk: &'a dyn Disk,
     sharding: Sharding,
-    /// One for each shard, as are `writers`.
+    /// One for each shard.
     terms: &'a [StagingTerms],
-    /// The open SSTable, and the last token in it.
-    writers: Vec<Option<(SstableWriter<'a>, Token)>>,
+    /// The open SSTable of each shard and run, and the last token in it.
+    writers: BTreeMap<(u16, usize), (SstableWriter<'a>, Token)>,
     /// Every SSTable that was begun, by shard.
     begun: BTreeMap<u16, Vec<FileId>>,
     finished: BTreeMap<u16, Vec<SstableMeta>>,
@@ -101,8 +101,7 @@ impl<'a> Staging<'a> {
     /// `terms` has one entry for each shard, in order.
     pub fn new(disk: &'a dyn Disk, sharding: Sharding, terms: &'a [StagingTerms]) -> Staging<'a> {
         assert_eq!(terms.len(), usize::from(sharding.shards()), "each shard has its terms");
-        let writers = terms.iter().map(|_| None).collect();
-        let (begun, finished) = Default::default();
+        let (writers, begun, finished) = Default::default();
         Staging { disk, sharding, terms, writers, begun, finished, unchecked_bytes: 0 }
     }
 
@@ -125,9 +124,21 @@ impl<'a> Staging<'a> {
 
     /// Adds the next piece of a run, in the order of `SstableWriter::add`. Every piece has its partition's tombstone.
     /// Returns its size before compression.
-    pub fn add(&mut self, key: &DecoratedKey, mut piece: Partition, is_first: bool) -> Result<u64, StagingError> {
+    pub fn add(&mut self, key: &DecoratedKey, piece: Partition, is_first: bool) -> Result<u64, StagingError> {
+        self.add_to(0, key, piece, is_first)
+    }
+
+    /// As `add`, for one of several runs that are written side by side.
+    #[allow(clippy::map_entry, reason = "a new SSTable needs all of `self` before it is inserted")]
+    pub fn add_to(
+        &mut self,
+        run: usize,
+        key: &DecoratedKey,
+        mut piece: Partition,
+        is_first: bool,
+    ) -> Result<u64, StagingError> {
         let shard = self.sharding.shard_of(key.token);
-        let (at, terms) = (usize::from(shard), &self.terms[usize::from(shard)]);
+        let (at, terms) = ((shard, run), &self.terms[usize::from(shard)]);
         let floor = piece.floor.filter(|floor| is_first && Some(*floor) > terms.table_floor);
         piece.forget(&terms.dropped_columns);
         piece.compact(None, terms.table_floor);
@@ -137,15 +148,17 @@ impl<'a> Staging<'a> {
         }
         let ends =
             |(writer, last): &mut (SstableWriter, Token)| ends_between(terms.piece_bytes, writer, *last, key.token);
-        if let Some((full, _)) = self.writers[at].take_if(ends) {
+        if self.writers.get_mut(&at).is_some_and(ends)
+            && let Some((full, _)) = self.writers.remove(&at)
+        {
             self.finished.entry(shard).or_default().push(full.finish()?);
         }
-        if self.writers[at].is_none() {
+        if !self.writers.contains_key(&at) {
             let file = self.begin_file(shard)?;
             let writer = SstableWriter::create(self.disk, &terms.directory, file, terms.generation, terms.options)?;
-            self.writers[at] = Some((writer, key.token));
+            self.writers.insert(at, (writer, key.token));
         }
-        let Some((writer, last)) = &mut self.writers[at] else { unreachable!("the shard has an open SSTable") };
+        let Some((writer, last)) = self.writers.get_mut(&at) else { unreachable!("the shard has an open SSTable") };
         let before = (writer.stored_bytes(), writer.plain_bytes());
         *last = key.token;
         writer.add(key, &piece)?;
@@ -155,10 +168,8 @@ impl<'a> Staging<'a> {
 
     /// Ends the open SSTables. The next piece may have any key.
     pub fn end_run(&mut self) -> Result<(), StagingError> {
-        for (shard, open) in (0..).zip(&mut self.writers) {
-            if let Some((writer, _)) = open.take() {
-                self.finished.entry(shard).or_default().push(writer.finish()?);
-            }
+        for ((shard, _), (writer, _)) in mem::take(&mut self.writers) {
+            self.finished.entry(shard).or_default().push(writer.finish()?);
         }
         Ok(())
     }
@@ -229,6 +240,10 @@ impl Drop for Staging<'_> {
 }
 
 impl Staged {
+    pub fn open(&self, disk: &dyn Disk) -> Result<Vec<Sstable>, SstableError> {
+        self.sstables.iter().map(|meta| Sstable::open(disk, &layout::shard_dir(self.shard), meta)).collect()
+    }
+
     /// Deletes SSTables whose adoption was refused. The next start deletes what remains.
     pub fn discard(&self, disk: &dyn Disk) {
         let files = Vec::from_iter(self.sstables.iter().map(|meta| meta.file));

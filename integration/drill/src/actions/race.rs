@@ -116,7 +116,8 @@ pub fn settle(drill: &mut Drill, name: &str, raced: Vec<Raced>, old: &mut Log) -
             old.push(Write { is_certain: is_acknowledged && !is_new, ..write.clone() });
         }
         if is_new || !is_acknowledged {
-            new.push(Write { is_certain: is_acknowledged, ..write });
+            // A truncate takes the earlier parts of a batch, so the table itself may have half of it.
+            new.push(Write { is_certain: is_acknowledged, batch: None, ..write });
         }
     }
     drill.table_mut(name).log = new;

@@ -130,6 +130,7 @@ fn restore(drill: &mut Drill, index: usize, accepts_loss: bool) -> Outcome<bool>
     }
     drill.table_names().try_for_each(|name| drill.check_each_replica(&name))?;
     drill.check_all()?;
+    drill.table_names().try_for_each(|name| drill.reader(&name).whole_batches())?;
     drill.count("cluster restores");
     drill.table_names().try_for_each(|name| write::burst(drill, &name, 3)).map(|()| true)
 }

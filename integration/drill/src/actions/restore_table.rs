@@ -273,6 +273,7 @@ fn judge(drill: &mut Drill, source: &Source, name: &str, is_short: bool) -> Outc
         drill.check_each_replica(name)?;
     }
     drill.check_table(name)?;
+    drill.reader(name).whole_batches()?;
     drill.count(if source.id.backup.is_some() {
         "table restores from a backup"
     } else {

@@ -324,6 +324,7 @@ fn statement(text: String, aim: &Aim, changes: Vec<Change>) -> Statement {
         changes,
         is_certain: true,
         is_racing: false,
+        batch: None,
         doubtful: Vec::new(),
     };
     Statement { text, writes: vec![write], is_applied: None }
@@ -331,5 +332,7 @@ fn statement(text: String, aim: &Aim, changes: Vec<Change>) -> Statement {
 
 pub fn batch_of(kind: &str, parts: Vec<Statement>) -> Statement {
     let text = format!("BEGIN {kind}BATCH {} APPLY BATCH", joined(parts.iter().map(|it| format!("{};", it.text)), " "));
-    Statement { text, writes: parts.into_iter().flat_map(|part| part.writes).collect(), is_applied: None }
+    let writes = Vec::from_iter(parts.into_iter().flat_map(|part| part.writes));
+    let batch = writes.first().map(|first| first.serial).filter(|_| kind.is_empty());
+    Statement { text, writes: writes.into_iter().map(|write| Write { batch, ..write }).collect(), is_applied: None }
 }

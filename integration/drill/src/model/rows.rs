@@ -63,6 +63,8 @@ pub struct Write {
     pub is_certain: bool,
     /// Whether it raced with the end of its table. No other write goes to its partition.
     pub is_racing: bool,
+    /// The serial of the first part of its logged batch, if a restore must bring that batch whole or not at all.
+    pub batch: Option<u64>,
     /// Positions of the changes that only an uncertain copy of the write has.
     pub doubtful: Vec<usize>,
 }

@@ -118,6 +118,21 @@ pub fn create(client: &Client, repository: &Repository, wait: Duration) -> Resul
 }
 
 fn create_with(client: &Client, repository: &Repository, options: Value, wait: Duration) -> Result<Backup, Failure> {
+    let (backup, members) = create_once(client, repository, options.clone(), wait)?;
+    if !backup.is_out_of_step(&repository.senders(&backup.name, &members)?) {
+        return Ok(backup);
+    }
+    errln!("note: a node took its snapshot for {} too late for logged batches; a second backup follows", backup.name);
+    Ok(create_once(client, repository, options, wait)?.0)
+}
+
+/// Returns the members that got the order too.
+fn create_once(
+    client: &Client,
+    repository: &Repository,
+    options: Value,
+    wait: Duration,
+) -> Result<(Backup, Vec<kula_types::NodeId>), Failure> {
     let start = |options| follow::start(client, "create", options, repository, None);
     let order = match start(options) {
         // A node of 0.3.0 needs this field for another cluster's store, and earlier ones refuse it.
@@ -131,9 +146,9 @@ fn create_with(client: &Client, repository: &Repository, options: Value, wait: D
     let finished =
         repository.senders(name, &order.job.nodes()).and_then(|senders| Backup::finish(repository, name, &senders));
     let backup = finished.and_then(|()| Backup::load(repository, name));
-    let Some(failure) = failures.into_iter().next() else { return Ok(backup?) };
+    let Some(failure) = failures.into_iter().next() else { return Ok((backup?, order.job.nodes())) };
     match backup {
-        Ok(backup) if !backup.gaps().is_empty() => return Ok(backup),
+        Ok(backup) if !backup.gaps().is_empty() => return Ok((backup, order.job.nodes())),
         Ok(_) => errln!("note: backup {name} is complete with the parts of the other nodes"),
         Err(_) => {}
     }

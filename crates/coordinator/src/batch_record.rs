@@ -1,14 +1,11 @@
-//! The log's record of a batch, and its bytes.
-#![doc = include_str!("../../../../docs/format/batch-record.md")]
+//! The batch log's record of a batch: its bytes, and the mutations that a backup or a restore makes of it.
+#![doc = include_str!("../../../docs/format/batch-record.md")]
 
-use crate::{
-    modify::PartitionWrite,
-    protocol::{BodyError, Reader},
-};
-use bytes::{BufMut, Bytes};
-use kula_coordinator::{CellChange, RowAction, RowChange};
-use kula_lattice::{CellId, Slice};
-use kula_types::{ClusteringKey, ColumnId, PartitionKey, TableId, Timestamp, span};
+use crate::{CellChange, RowAction, RowChange, write::rows};
+use bytes::{Buf, BufMut, Bytes};
+use kula_lattice::{CellId, Mutation, Partition, Slice};
+use kula_schema::Table;
+use kula_types::{Actor, ClusteringKey, ColumnId, Dot, PartitionKey, TableId, Timestamp, Token, span};
 use std::{ops::Bound, time::Duration};
 
 const VERSION: u8 = 1;
@@ -38,15 +35,12 @@ pub struct RecordError {
 }
 
 impl Record {
-    /// Changes without a date of their own get that of the batch.
-    pub fn new(date: Timestamp, writes: &[PartitionWrite]) -> Record {
-        let dated = |change: &RowChange| RowChange { timestamp: change.timestamp.or(Some(date)), ..change.clone() };
-        let recorded = |write: &PartitionWrite| RecordedWrite {
-            table: write.table.id,
-            key: write.key.clone(),
-            changes: write.changes.iter().map(dated).collect(),
-        };
-        Record { date, writes: writes.iter().map(recorded).collect() }
+    /// The record in a partition of the log; none if the slot is free.
+    pub fn in_slot(log: &Table, slot: &Partition, now: Timestamp) -> Option<Result<Record, RecordError>> {
+        let view = slot.view(now, None);
+        let (_, row) = view.rows.first()?;
+        let value = row.cell(&CellId::simple(log.value_column()))?.lww.as_ref()?.body.bytes()?;
+        Some(Record::decode(value))
     }
 
     pub fn encode(&self) -> Bytes {
@@ -54,22 +48,33 @@ impl Record {
     }
 
     pub fn decode(bytes: &Bytes) -> Result<Record, RecordError> {
-        let reader = &mut Reader::new(bytes.clone());
+        let reader = &mut Reader(bytes.clone());
         if reader.u8("version")? != VERSION {
             return Err(RecordError { expected: "known version" });
         }
         let date = read_timestamp(reader)?;
         let writes = read_list(reader, |reader| {
-            let table = TableId(reader.uuid("table")?.into_bytes());
+            let table = TableId(reader.array("table")?);
             let key = PartitionKey(read_bytes(reader, "key")?);
             Ok(RecordedWrite { table, key, changes: read_list(reader, read_change)? })
         })?;
-        if reader.peek().is_empty() { Ok(Record { date, writes }) } else { Err(RecordError { expected: "end" }) }
+        if reader.0.is_empty() { Ok(Record { date, writes }) } else { Err(RecordError { expected: "end" }) }
+    }
+}
+
+impl RecordedWrite {
+    /// This part of a batch of that `date`, in the present epoch of `table`. Its id is the lowest, so beside the mutation that
+    /// the batch's coordinator made, it changes nothing.
+    pub fn into_mutation(self, date: Timestamp, table: &Table, token: Token) -> Mutation {
+        let epoch = table.seal_at(token).epoch().max(1);
+        let mid = Dot::new(Actor(0), epoch, 1).unwrap_or_else(|error| unreachable!("a seal has this epoch: {error}"));
+        let delta = rows::delta(self.changes, None, rows::Defaults { date, expires: None, wall: date, mid });
+        Mutation { table: table.id, token, key: self.key, mid, previous: 0, delta }
     }
 }
 
 /// The bytes of the record with these changes of partitions.
-pub(super) fn encode<'a>(
+pub fn encode<'a>(
     date: Timestamp,
     writes: impl ExactSizeIterator<Item = (TableId, &'a PartitionKey, &'a [RowChange])>,
 ) -> Bytes {
@@ -158,20 +163,40 @@ fn put_cells(out: &mut Vec<u8>, cells: &[CellChange]) {
     }
 }
 
-impl From<BodyError> for RecordError {
-    fn from(error: BodyError) -> RecordError {
-        // Numbers and bytes can only be too short.
-        RecordError { expected: if let BodyError::Short { what } = error { what } else { "field" } }
+/// The unread bytes of a record.
+struct Reader(Bytes);
+
+impl Reader {
+    fn take(&mut self, length: usize, expected: &'static str) -> Result<Bytes, RecordError> {
+        if length <= self.0.len() { Ok(self.0.split_to(length)) } else { Err(RecordError { expected }) }
+    }
+
+    fn array<const N: usize>(&mut self, expected: &'static str) -> Result<[u8; N], RecordError> {
+        let array = *self.0.first_chunk().ok_or(RecordError { expected })?;
+        self.0.advance(N);
+        Ok(array)
+    }
+
+    fn u8(&mut self, expected: &'static str) -> Result<u8, RecordError> {
+        self.array(expected).map(u8::from_be_bytes)
+    }
+
+    fn u32(&mut self, expected: &'static str) -> Result<u32, RecordError> {
+        self.array(expected).map(u32::from_be_bytes)
+    }
+
+    fn u64(&mut self, expected: &'static str) -> Result<u64, RecordError> {
+        self.array(expected).map(u64::from_be_bytes)
     }
 }
 
 fn read_timestamp(reader: &mut Reader) -> Result<Timestamp, RecordError> {
-    Timestamp::from_micros(reader.i64("date")?).map_err(|_| RecordError { expected: "date" })
+    Timestamp::from_micros(reader.u64("date")?.cast_signed()).map_err(|_| RecordError { expected: "date" })
 }
 
 fn read_bytes(reader: &mut Reader, expected: &'static str) -> Result<Bytes, RecordError> {
     let length = usize::try_from(reader.u32(expected)?).unwrap_or(usize::MAX);
-    Ok(reader.take(length, expected)?)
+    reader.take(length, expected)
 }
 
 /// The count in front of the entries reserves no memory.
