@@ -227,7 +227,13 @@ impl Command {
                 (delta, Changed::Type(ty))
             }
             Command::AlterType { keyspace, name, change } => {
-                (schema.alter_type(keyspace, name, change, now)?, Changed::Altered)
+                let (delta, mut next) = (schema.alter_type(keyspace, name, change, now)?, schema.clone());
+                next.join(delta.clone());
+                // A claim from just before the upgrade was finalized holds no position against `AddField`.
+                if matches!(change, TypeChange::Add(_)) && ring.orders_schema_changes() && next == *schema {
+                    return Err(ChangeError::Impossible { problem: format!("type {name} has got a field meanwhile") });
+                }
+                (delta, Changed::Altered)
             }
             Command::AddField { keyspace, name, field } => {
                 let change = TypeChange::Add(schema.claim_field(keyspace, name, field.clone())?);
@@ -458,6 +464,20 @@ mod tests {
             command.delta(&Schema::first(), &ring, Timestamp::MIN).is_ok()
         };
         assert_eq!([create(5, 48), create(5, 49), create(6, 222)], [true, false, true]);
+    }
+
+    #[test]
+    fn a_claim_whose_position_a_field_has_taken_after_finalizing_is_refused() {
+        let ring = Ring::new(RingFacts { format: 8, ..crate::scripts::ring_of(1).facts().clone() }).unwrap();
+        let (mut schema, keyspace, name) = (Schema::first(), "kv".parse().unwrap(), "u".parse().unwrap());
+        let field = |name: &str| Field { name: name.parse().unwrap(), ty: Type::TEXT };
+        schema.join(schema.create_type(&keyspace, &name, vec![field("a")], Timestamp::MIN).unwrap().0);
+        let change = TypeChange::Add(schema.claim_field(&keyspace, &name, field("b")).unwrap());
+        let claimed = Command::AlterType { keyspace: keyspace.clone(), name: name.clone(), change };
+        assert!(claimed.delta(&schema, &ring, Timestamp::MIN).is_ok());
+        let added = Command::AddField { keyspace, name, field: field("c") };
+        schema.join(added.delta(&schema, &ring, Timestamp::MIN).unwrap().0);
+        assert!(claimed.delta(&schema, &ring, Timestamp::MIN).is_err());
     }
 
     /// The first table after a phase was published for these groups of its tokens.

@@ -186,3 +186,17 @@ fn a_forced_statement_merges_without_a_majority_and_each_kind_has_its_own_force(
         assert_eq!(["t", "n"].map(|table| world.schema().resolve("kv", table).is_ok()), [changes; 2]);
     }
 }
+
+#[test]
+fn keyspaces_that_wait_together_make_one_version_of_the_ring() {
+    let mut world = world(0, 8);
+    let before = world.ring.version;
+    for (id, (keyspace, rf)) in (0u8..).zip([("a", 1), ("b", 2), ("c", 3), ("a", 1), ("b", 1)]) {
+        world.ask(id.into(), 1, 10 + i64::from(id), create_keyspace(keyspace, rf));
+    }
+    world.run_for(3 * SECOND);
+    assert_eq!(["a", "b", "c"].map(|it| world.ring.settings(&name(it)).unwrap().rf), [1, 2, 3]);
+    assert_eq!((successes(&world), world.ring.version), (3, before + 1));
+    assert!(matches!(world.answers[&OperationId(3)], Err(CatalogError::KeyspaceExists { .. })));
+    assert!(matches!(world.answers[&OperationId(4)], Err(CatalogError::KeyspaceConflict { .. })));
+}

@@ -48,9 +48,9 @@ pub enum RingChange {
     /// Removes members whose data is lost, so many that no majority is left. This node decides it alone, because an operator
     /// said that they will never return.
     Recover { lost: BTreeSet<NodeId> },
-    /// Decides a delta of the schema, unless another proposal has followed `after`. Only the settings of a new `keyspace` make
+    /// Decides a delta of the schema, unless another proposal has followed `after`. Only the settings of new `keyspaces` make
     /// a new version.
-    Statements { id: ProposalId, after: Option<ProposalId>, delta: String, keyspace: Option<(Name, KeyspaceSettings)> },
+    Statements { id: ProposalId, after: Option<ProposalId>, delta: String, keyspaces: BTreeMap<Name, KeyspaceSettings> },
     /// Decides nothing, so that no proposal that was begun earlier can be decided later.
     Conclude,
 }
@@ -59,19 +59,17 @@ impl RingChange {
     /// The next ring, or None if the change makes no difference.
     pub fn apply(&self, ring: &Ring) -> Result<Option<Ring>, RingError> {
         match self {
-            RingChange::Conclude => return Ok(Some(ring.with_next_decree())),
-            RingChange::Statements { after, .. } if ring.statements().last() != *after => {
-                return Err(RingError::Contested);
+            RingChange::Conclude => Ok(Some(ring.with_next_decree())),
+            RingChange::Statements { after, .. } if ring.statements().last() != *after => Err(RingError::Contested),
+            RingChange::Statements { id, delta, .. } => {
+                let next = self.next_version(ring)?.unwrap_or_else(|| ring.with_next_decree());
+                Ok(Some(next.with_decided(*id, delta.clone())))
             }
-            RingChange::Statements { id, delta, keyspace, .. } => {
-                let create = keyspace.clone().map(|(name, settings)| {
-                    RingChange::CreateKeyspace { instead_of: ring.settings(&name).cloned(), name, settings }.apply(ring)
-                });
-                let next = create.transpose()?.flatten().unwrap_or_else(|| ring.with_next_decree());
-                return Ok(Some(next.with_decided(*id, delta.clone())));
-            }
-            _ => {}
+            _ => self.next_version(ring),
         }
+    }
+
+    fn next_version(&self, ring: &Ring) -> Result<Option<Ring>, RingError> {
         let next = self.next_ring(ring)?;
         // A transfer waits for its lost members, and no replication can change until it ends.
         let gives_up_members =
@@ -133,13 +131,15 @@ impl RingChange {
             RingChange::EndTransfer { begun } => return Ok(ring.with_end_of(*begun)?),
             RingChange::AbortTransfer => return Ok(Some(ring.with_abort()?)),
             RingChange::PauseTransfer { is_paused } => return Ok(ring.with_pause(*is_paused)?),
-            RingChange::Statements { .. } | RingChange::Conclude => unreachable!("`apply` makes their rings"),
+            RingChange::Statements { keyspaces: created, .. } => keyspaces.extend(created.clone()),
+            RingChange::Conclude => {}
             // Never proposed: `Machine::recover` carries it out.
             RingChange::Recover { .. } => return Err(RingError::MajorityLeft),
         }
         // A keyspace that is created anew makes a new version even with the old settings: then the clean-up after its
         // predecessor's drop no longer applies.
-        let replaces_dropped = matches!(self, RingChange::CreateKeyspace { instead_of: Some(_), .. });
+        let replaces_dropped = matches!(self, RingChange::CreateKeyspace { instead_of: Some(_), .. })
+            || matches!(self, RingChange::Statements { keyspaces, .. } if !keyspaces.is_empty());
         if keyspaces == ring.keyspaces && !replaces_dropped {
             return Ok(None);
         }

@@ -344,7 +344,7 @@ impl World {
         let (after, delta) = (machine.ring().statements().last(), format!("s{number}"));
         self.wanted.insert(CommitId(number), delta.parse().unwrap());
         let id = ProposalId { node: id(at), micros: number.cast_signed() };
-        let change = RingChange::Statements { id, after, delta, keyspace: None };
+        let change = RingChange::Statements { id, after, delta, keyspaces: BTreeMap::new() };
         self.step(at, Event::Commit { id: CommitId(number), change });
     }
 

@@ -551,7 +551,7 @@ impl Machine {
         effects.push(Effect::Announce { key, value });
         self.follow_eras(context, eras, effects);
         // The node that has made a version tells all others, so a node that only catches up answers those that wait.
-        let mut is_new_version = true;
+        let mut is_new_version = !matches!(origin, Origin::Statements) || self.statements.is_proposer();
         if let Origin::Peer { from, digest: Some(digest) } = origin {
             self.pulls.included.insert(from, digest);
             is_new_version = digest != self.digest;

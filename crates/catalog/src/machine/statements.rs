@@ -12,10 +12,10 @@ use crate::{CatalogError, Changed, Command, limits};
 use kula_lattice::Join;
 use kula_placement::{ProposalId, Ring};
 use kula_ring::{RingChange, RingError};
-use kula_schema::{Schema, form};
+use kula_schema::{Schema, SchemaDigest, form};
 use kula_types::{Mono, NodeId};
 use kula_wire::verbs::catalog::SchemaStatus;
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 /// The statements that this node merges into the schema if it finds no majority, because an operator has said so.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -32,8 +32,10 @@ pub(super) struct Statements {
     poll: Option<Poll>,
     /// The proposal that is with the ring, or on its way to the disk.
     pub proposal: Option<Proposal>,
-    /// The latest proposal whose delta the schema is known to include.
-    included: Option<ProposalId>,
+    /// The ring's last proposal, with its delta until the schema is known to include it.
+    last: Option<(ProposalId, Option<Arc<Schema>>)>,
+    /// The digest of the schema that was last compared with that delta.
+    compared: Option<SchemaDigest>,
 }
 
 /// The wait for a majority with this node's schema.
@@ -48,15 +50,37 @@ struct Poll {
 #[derive(Default)]
 pub(super) struct Proposal {
     delta: Schema,
+    /// The sum of the sizes of the statements' deltas.
+    bytes: usize,
     /// The version of the ring under which the statements were judged.
     version: u64,
     /// Each statement's answer if the proposal wins. A refusal may be due to an earlier statement of the same proposal.
     judged: Vec<(Waiting, Result<Changed, CatalogError>)>,
 }
 
+impl Proposal {
+    /// Whether a further statement goes with these. One about a keyspace changes the ring too, which may refuse it.
+    fn takes(&self, further: &Command) -> bool {
+        use Command::{CreateKeyspace, DropKeyspace};
+        let fits = |(earlier, _): &(Waiting, _)| match (&earlier.change, further) {
+            (CreateKeyspace { name, .. }, CreateKeyspace { name: other, .. }) => name != other,
+            (CreateKeyspace { .. } | DropKeyspace { .. }, _) | (_, CreateKeyspace { .. } | DropKeyspace { .. }) => {
+                false
+            }
+            _ => true,
+        };
+        self.judged.iter().all(fits) && self.bytes <= limits::PROPOSED_BYTES
+    }
+}
+
 impl Statements {
     pub fn hear(&mut self, from: NodeId) {
         self.poll.iter_mut().for_each(|poll| poll.heard.extend([from]));
+    }
+
+    /// Whether this node is the proposer of the delta that it is storing.
+    pub fn is_proposer(&self) -> bool {
+        self.proposal.as_ref().is_some_and(|it| !it.judged.is_empty())
     }
 
     pub fn begin_poll(&mut self, now: Mono) {
@@ -90,7 +114,7 @@ impl Machine {
                 }
             }
             (Some(Ok(())), Some(delta)) => {
-                self.statements.proposal = Some(Proposal { delta, ..Proposal::default() });
+                self.statements.proposal = Some(Proposal { delta: Schema::clone(&delta), ..Proposal::default() });
                 self.decided(context, Ok(()), effects);
             }
             // A sole member has nobody to race with.
@@ -114,29 +138,28 @@ impl Machine {
     }
 
     /// The delta that the ring has decided last, unless the schema includes it.
-    pub(super) fn lacking_delta(&mut self, ring: &Ring) -> Option<Schema> {
-        let statements = ring.statements();
-        if statements.last() == self.statements.included {
-            return None;
+    pub(super) fn lacking_delta(&mut self, ring: &Ring) -> Option<Arc<Schema>> {
+        let (id, Statements { last, compared, .. }) = (ring.statements().last()?, &mut self.statements);
+        if last.as_ref().is_none_or(|(known, _)| *known != id) {
+            let delta = form::decode(ring.statements().delta().as_bytes()).ok();
+            (*last, *compared) = (Some((id, delta.map(Arc::new))), None);
         }
-        let lacking = form::decode(statements.delta().as_bytes()).ok().filter(|delta| {
-            let mut next = Schema::clone(&self.schema);
-            next.join(delta.clone());
-            next != *self.schema
-        });
-        if lacking.is_none() {
-            self.statements.included = statements.last();
+        let (_, delta) = last.as_mut()?;
+        if compared.replace(self.digest) != Some(self.digest) {
+            delta.take_if(|delta| {
+                let mut next = Schema::clone(&self.schema);
+                next.join(Schema::clone(delta));
+                next == *self.schema
+            });
         }
-        lacking
+        delta.clone()
     }
 
     /// Asks the members for their status, until a majority has this node's schema and ring or cannot be expected.
     fn poll(&mut self, context: &StepContext, effects: &mut Vec<Effect>) -> Option<Result<(), RingError>> {
         let (mut poll, mine, ring) = (self.statements.poll.take()?, self.mine(context), context.ring);
-        let is_alike = |it: &SchemaStatus| it.digest == mine.digest && it.ring_version >= mine.ring_version;
-        let agrees = |node| {
-            node == context.me || (poll.heard.contains(&node) && self.known.statuses.get(&node).is_some_and(is_alike))
-        };
+        let agrees =
+            |node| node == context.me || (poll.heard.contains(&node) && self.known.statuses.get(&node) == Some(&mine));
         if ring.is_joint_majority(&agrees) {
             return Some(Ok(()));
         }
@@ -152,9 +175,11 @@ impl Machine {
             let answered = voters.iter().filter(|voter| agrees(**voter)).count();
             return Some(Err(RingError::NoMajority { need: voters.len() / 2 + 1, answered }));
         }
-        if poll.asked.is_none_or(|(status, at)| status != mine || context.now.since(at) >= limits::NOTIFY_AGAIN) {
+        // Members report by themselves once they have caught up. The pauses grow, so that slow ones get no further load.
+        let pause = |at: Mono| at.since(poll.began).clamp(limits::NOTIFY_AGAIN, limits::TICK);
+        if poll.asked.is_none_or(|(status, at)| status != mine || context.now.since(at) >= pause(at)) {
             self.send_status(context, ring.nodes.iter().map(|node| node.id).filter(|node| !agrees(*node)), effects);
-            effects.push(Effect::Wake { after: limits::NOTIFY_AGAIN });
+            effects.push(Effect::Wake { after: pause(context.now) });
             poll.asked = Some((mine, context.now));
         }
         self.statements.poll = Some(poll);
@@ -165,15 +190,8 @@ impl Machine {
     fn propose(&mut self, context: &StepContext, effects: &mut Vec<Effect>) {
         let (ring, mut next) = (context.ring, Schema::clone(&self.schema));
         let mut proposal = Proposal { version: ring.version, ..Proposal::default() };
-        let changes_ring =
-            |it: &Waiting| matches!(it.change, Command::CreateKeyspace { .. } | Command::DropKeyspace { .. });
         while let Some(position) = self.waiting.iter().position(|it| self.awaits_majority(it, false)) {
-            let is_complete = |(first, _): &(Waiting, _)| {
-                changes_ring(first)
-                    || changes_ring(&self.waiting[position])
-                    || proposal.delta.bytes() > limits::PROPOSED_BYTES
-            };
-            if proposal.judged.first().is_some_and(is_complete) {
+            if !proposal.takes(&self.waiting[position].change) {
                 break;
             }
             let Some(waiting) = self.waiting.remove(position) else { break };
@@ -184,6 +202,7 @@ impl Machine {
                     check_size(&after, limits::defined_bytes_max(ring))?;
                 }
                 next = after;
+                proposal.bytes += delta.bytes();
                 proposal.delta.join(delta);
                 Ok(done)
             });
@@ -197,12 +216,13 @@ impl Machine {
             Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
             Err(error) => return refuse(proposal.judged.into_iter().map(|(it, _)| it), &error.into(), effects),
         };
-        let keyspace = match &first.change {
-            Command::CreateKeyspace { name, settings } => Some((name.clone(), settings.clone())),
+        let keyspaces = proposal.judged.iter().filter_map(|(waiting, answer)| match &waiting.change {
+            Command::CreateKeyspace { name, settings } if answer.is_ok() => Some((name.clone(), settings.clone())),
             _ => None,
-        };
+        });
+        let keyspaces = keyspaces.collect();
         let (id, after) = (ProposalId { node: context.me, micros: first.now.micros() }, ring.statements().last());
-        effects.push(Effect::Commit { change: RingChange::Statements { id, after, delta, keyspace } });
+        effects.push(Effect::Commit { change: RingChange::Statements { id, after, delta, keyspaces } });
         self.statements.proposal = Some(proposal);
     }
 

@@ -117,6 +117,7 @@ impl Plan {
             let theirs = Command::AlterType { keyspace: keyspace.clone(), name: name.clone(), change };
             match operator.submit(theirs, limits::SCHEMA_CHANGE_TIMEOUT).await {
                 Ok(()) | Err(OperatorError::NotEverywhere { .. }) => {}
+                Err(error) if is_conflict(&error) && operator.catalog().ring.orders_schema_changes() => {}
                 Err(error) => return Ok(Err(error.into())),
             }
         }

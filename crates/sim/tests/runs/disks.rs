@@ -57,9 +57,9 @@ fn a_disk_that_went_back_is_refused_by_peers_that_started_again_since() {
     holds(vec![back, restart(0), restart(2)], &["disks gone back", "older disks refused"]);
 }
 
-/// A node that is alone answers for itself; what two nodes have survives the disk of either.
+/// A node that is alone makes no table, and what a majority has decided survives the disk of any node.
 #[test]
-fn a_table_made_while_its_maker_was_alone_goes_with_its_disk_and_no_other_one_does() {
+fn no_table_that_was_made_goes_with_the_disk_of_a_node_that_was_alone() {
     let back = fault(10, 50, FaultKind::RollBack { machine: 1 });
     let alone = fault(20, 45, FaultKind::Isolate { machine: 1 });
     let makes = |machine: usize| {
@@ -70,7 +70,7 @@ fn a_table_made_while_its_maker_was_alone_goes_with_its_disk_and_no_other_one_do
     let report = run(&plan, false);
     assert!(report.violations.is_empty(), "{}", report.violations[0]);
     let times = |what: &str| report.trace.counts().get(what).copied().unwrap_or_default();
-    assert_eq!((times("tables made"), times("tables lost with their disks")), (2, 1));
+    assert_eq!((times("tables made"), times("tables lost with their disks")), (1, 0));
 }
 
 /// The sync of what came last before all heals lied, and the disk says so when the sweep's own repairs are synced: what
