@@ -161,7 +161,7 @@ fn demand_none(what: &str, differences: &[Difference]) -> Outcome {
     });
     let examples = differences.iter().take(DIFFERENCES_SHOWN_MAX).map(|it| {
         let [missing, extra] = [&it.missing, &it.extra].map(|rows| rows.first().map_or("-".into(), Json::to_string));
-        format!("{} on {} of {:?}: model: {missing} found: {extra}", it.table, it.node, it.replicas)
+        format!("{} on {} of {:?}: model: {missing:.200} found: {extra:.200}", it.table, it.node, it.replicas)
     });
     wrong(format!("{what}\n    {}", joined(counts.chain(examples), "\n    ")))
 }
