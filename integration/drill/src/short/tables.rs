@@ -122,6 +122,7 @@ fn update(drill: &mut Drill, name: &str, [key, row]: [i64; 2], letters: usize) -
         changes: vec![Change::Put { place, path: Value::Null, cell: Cell { value: Value::Text(value), ttl: 0 } }],
         is_certain: true,
         is_racing: false,
+        batch: None,
         doubtful: Vec::new(),
     };
     Statement { text, writes: vec![write], is_applied: None }
