@@ -126,6 +126,8 @@ pub enum Command {
     },
     /// Changes nothing. It ends after the changes that this node has begun or that its ring has decided, once every live node has them.
     Agree,
+    /// Changes nothing. It ends once this node has the schema of a majority, by which a statement can be refused or found void.
+    TakeMajority,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -170,6 +172,7 @@ impl Command {
             Command::AdvanceSeals { .. } => "AdvanceSeals",
             Command::AwaitGuests { .. } => "AwaitGuests",
             Command::Agree => "Agree",
+            Command::TakeMajority => "TakeMajority",
             Command::CreateView { .. }
             | Command::AlterView { .. }
             | Command::DropView { .. }
@@ -239,7 +242,7 @@ impl Command {
                 let change = TypeChange::Add(schema.claim_field(keyspace, name, field.clone())?);
                 (schema.alter_type(keyspace, name, &change, now)?, Changed::Altered)
             }
-            Command::Agree => (Schema::default(), Changed::Altered),
+            Command::Agree | Command::TakeMajority => (Schema::default(), Changed::Altered),
             Command::DropType { keyspace, name } => (schema.drop_type(keyspace, name)?, Changed::Dropped),
             Command::CreateView { table, name, definition, options } => {
                 (schema.create_view(current(table)?, name, definition.clone(), options)?, Changed::Altered)
@@ -308,7 +311,8 @@ impl Command {
             | Command::CreateView { .. }
             | Command::AlterView { .. }
             | Command::DropView { .. }
-            | Command::RecreateTable { .. } => true,
+            | Command::RecreateTable { .. }
+            | Command::TakeMajority => true,
             Command::AlterKeyspace { .. }
             | Command::AdvanceSeals { .. }
             | Command::AwaitGuests { .. }

@@ -26,9 +26,15 @@ fn assert_minority_takes_no_table(sandboxes: &Sandboxes, cluster: &mut Cluster<'
 
     cluster.restart(3);
     let (alone, twin) = (sandboxes.cql(3, CLIENT), "CREATE TABLE IF NOT EXISTS shop.t (k int PRIMARY KEY, v u, w int)");
-    for statement in
-        [twin, "DROP TYPE shop.u", "ALTER TABLE shop.known ADD x int", "CREATE INDEX ON shop.known (value)"]
-    {
+    let changes = [twin, "DROP TYPE shop.u", "ALTER TABLE shop.known ADD x int", "CREATE INDEX ON shop.known (value)"];
+    let of_unknown_names = [
+        "DROP TABLE IF EXISTS shop.t",
+        "TRUNCATE shop.t",
+        "DROP KEYSPACE IF EXISTS other",
+        "DROP INDEX IF EXISTS shop.i",
+        "CREATE TABLE other.t (k int PRIMARY KEY)",
+    ];
+    for statement in changes.into_iter().chain(of_unknown_names) {
         let error = alone.query(statement).unwrap_err();
         assert!(matches!(error.kind(), Some(ErrorKind::Unavailable { required: 2, alive: 1, .. })), "{error}");
         assert!(error.to_string().contains("K0314") && error.to_string().contains("schema.force_changes"), "{error}");

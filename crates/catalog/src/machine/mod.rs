@@ -437,7 +437,7 @@ impl Machine {
                     Action::CleanUp(RingChange::DropKeyspace { name, version: ring.version }),
                 ]
             }
-            Command::Agree => Vec::new(),
+            Command::Agree | Command::TakeMajority => Vec::new(),
             _ => vec![Action::Store { delta, bytes_max }],
         };
         Ok((actions, done))

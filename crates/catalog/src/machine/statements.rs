@@ -106,7 +106,12 @@ impl Machine {
         } else if !is_behind {
             self.statements.poll = None;
         }
-        match (self.poll(context, effects), lacking) {
+        let polled = self.poll(context, effects);
+        if matches!(polled, Some(Ok(()))) && !is_behind {
+            let served = self.take_waiting(|_, it| it.change == Command::TakeMajority);
+            effects.extend(served.into_iter().map(|it| Effect::Answer { id: it.id, answer: Ok(Changed::Altered) }));
+        }
+        match (polled, lacking) {
             (None, _) => {}
             (Some(Err(missing)), _) => {
                 for waiting in self.take_waiting(|machine, it| machine.awaits_majority(it, is_behind)) {
@@ -281,8 +286,11 @@ impl Machine {
     fn refuse_unless_forced(&mut self, waiting: Waiting, error: &RingError, effects: &mut Vec<Effect>) {
         let Forced { removals, changes } = self.statements.forced;
         let can_merge = waiting.change.can_merge();
-        let is_allowed =
-            if waiting.change.emptied_keyspace(&self.schema, waiting.now).is_some() { removals } else { changes };
+        let is_allowed = match &waiting.change {
+            Command::TakeMajority => removals || changes,
+            change if change.emptied_keyspace(&self.schema, waiting.now).is_some() => removals,
+            _ => changes,
+        };
         let error = match *error {
             // A full disk takes no vote, and a drop is what frees it.
             RingError::NoMajority { .. } | RingError::DiskFull if can_merge && is_allowed => {

@@ -59,11 +59,19 @@ impl Plan {
         arbiter: &impl Arbiter,
         report: impl FnOnce(Option<&'static Code>),
     ) -> Result<Outcome, ErrorMessage> {
-        let mut attempts = 1..limits::SCHEMA_ATTEMPTS_MAX;
+        let (mut attempts, mut has_majority) = (1..limits::SCHEMA_ATTEMPTS_MAX, false);
         let outcome = loop {
             let before = operator.catalog().schema;
             let Resolved { command, mut warnings } = match self.resolve_agreed(operator, arbiter).await? {
                 Ok(Some(resolved)) => resolved,
+                // A node that is behind must not answer for the cluster that a table is not there.
+                verdict if !has_majority && !self.stands_alone(&verdict) => match self.take_majority(operator).await {
+                    Ok(()) => {
+                        has_majority = true;
+                        continue;
+                    }
+                    Err(failure) => break Err(failure),
+                },
                 Ok(None) => break Ok(self.unchanged()),
                 Err(failure) => break Err(failure),
             };
@@ -89,6 +97,37 @@ impl Plan {
         }
         report(outcome.as_ref().err().map(|failure| failure.code));
         outcome.map_err(|Failure { kind, text, code }| coded::error(kind, text, code))
+    }
+
+    /// Whether this verdict without a command needs no majority: the statement creates a known name, or never changes anything.
+    fn stands_alone(&self, verdict: &Result<Option<Resolved>, Failure>) -> bool {
+        use Action::{CreateIndex, CreateKeyspace, CreateTable, CreateType, CreateView, Idle};
+        match (&self.action, verdict) {
+            (Idle(_), _)
+            | (CreateKeyspace(_) | CreateTable(..) | CreateType(..) | CreateIndex(..) | CreateView(_), Ok(_)) => true,
+            (_, verdict) => verdict.as_ref().is_err_and(|it| matches!(it.kind, ErrorKind::AlreadyExists { .. })),
+        }
+    }
+
+    /// Waits until this node has the schema of a majority. Permissions were checked for the plan's table, so a plan that found
+    /// none for its index or view cannot go on if there is one now.
+    async fn take_majority(&self, operator: &Operator) -> Result<(), Failure> {
+        operator.submit(Command::TakeMajority, self.timeout).await?;
+        let (schema, keyspace) = (operator.catalog().schema, self.keyspace.as_str());
+        let is_outdated = match &self.action {
+            Action::DropIndex(name, None) => {
+                schema.tables_of(keyspace).any(|(_, table)| table.indexes().any(|(known, _)| known == name))
+            }
+            Action::DropView(name, None) | Action::AlterView(name, None, _) => {
+                schema.views_of(keyspace).contains_key(name)
+            }
+            _ => false,
+        };
+        if is_outdated {
+            let text = "this node has only now learnt of that name; send the statement again".into();
+            return Err(Failure { kind: ErrorKind::Overloaded, text, code: &kula_operator::codes::OVERLOADED });
+        }
+        Ok(())
     }
 
     /// As `resolve`, with a position for a new field that no other has. A field that has won a position first is added here,
