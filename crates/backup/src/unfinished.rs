@@ -11,7 +11,7 @@ use kula_disk::Disk;
 use kula_replica::{Restoring, Unfinished};
 use kula_types::{Mono, NodeId, TableId};
 use kula_wire::verbs::backup::{AskBackupState, AskTableRestore, TableRestoreId, TableRestoreState};
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 /// The data that a running job restores.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -28,8 +28,9 @@ struct Others {
     is_silent: bool,
 }
 
-/// The answers about each unfinished restore of this node.
-pub(crate) struct Survey(Vec<(Target, Others)>);
+/// The answers about each unfinished restore of this node, and `Restoring::stopped`.
+#[derive(Default)]
+pub(crate) struct Survey(Vec<(Target, Others)>, BTreeSet<NodeId>);
 
 /// This node's latest judgement. Pure.
 pub(crate) struct Watch {
@@ -82,8 +83,8 @@ impl Watch {
     }
 
     /// `running` is the target of the job that runs on this node.
-    pub fn judge(&mut self, Survey(survey): Survey, running: Option<Target>, now: Mono) -> Restoring {
-        let mut next = Restoring::default();
+    pub fn judge(&mut self, Survey(survey, stopped): Survey, running: Option<Target>, now: Mono) -> Restoring {
+        let mut next = Restoring { stopped, ..Restoring::default() };
         for (target, others) in survey {
             if others.has_finished {
                 // A member that has finished and is then stopped still has the rows.
@@ -120,7 +121,7 @@ fn of_tables(node: &Node) -> Vec<TableRestoreId> {
 pub(crate) async fn survey(node: &Node) -> Survey {
     let (of_cluster, of_tables) = (load_state(&*node.disk).filter(|state| !state.is_done), of_tables(node));
     if of_cluster.is_none() && of_tables.is_empty() {
-        return Survey(Vec::new());
+        return Survey::default();
     }
     let ring = node.ring.load();
     let members: Vec<NodeId> =
@@ -133,17 +134,26 @@ pub(crate) async fn survey(node: &Node) -> Survey {
         is_running: states.values().flatten().any(|state| state.running.is_some()),
         is_silent: states.values().any(Result::is_err),
     };
+    let answered = || states.iter().filter_map(|(member, state)| Some((*member, state.as_ref().ok()?)));
+    let mut stopped = BTreeSet::from_iter(answered().filter(|(_, it)| it.running.is_none()).map(|(member, _)| member));
     let mut survey = Vec::from_iter(of_cluster.map(|own| {
-        let mut theirs = states.values().flatten().filter_map(|state| state.restore.as_ref());
-        (Target::Cluster, Others { has_finished: theirs.any(|it| it.is_done && it.backup == own.backup), ..all })
+        let mut others = all;
+        for (member, state) in answered() {
+            if state.restore.as_ref().is_some_and(|it| it.is_done && it.backup == own.backup) {
+                others.has_finished = true;
+                stopped.remove(&member);
+            }
+        }
+        (Target::Cluster, others)
     }));
     for restore in of_tables {
         let states = node.peers.ask_all(members.clone(), &AskTableRestore { restore, begins: false }, deadline()).await;
         let has_finished = states.values().any(|state| matches!(state, Ok(Ok(TableRestoreState::Done))));
         let is_silent = all.is_silent || states.values().any(|state| !matches!(state, Ok(Ok(_))));
+        stopped.retain(|member| matches!(states.get(member), Some(Ok(Ok(it))) if *it != TableRestoreState::Done));
         survey.push((Target::Table(restore.target), Others { has_finished, is_silent, ..all }));
     }
-    Survey(survey)
+    Survey(survey, stopped)
 }
 
 #[cfg(test)]
@@ -156,7 +166,11 @@ mod tests {
     const FINISHED: Others = Others { has_finished: true, ..NOBODY };
 
     fn judged(watch: &mut Watch, others: Others, seconds: u64) -> Option<Unfinished> {
-        TABLE.state_in(&watch.judge(Survey(vec![(TABLE, others)]), None, Mono::from_millis(1_000 * seconds)))
+        TABLE.state_in(&watch.judge(
+            Survey(vec![(TABLE, others)], BTreeSet::new()),
+            None,
+            Mono::from_millis(1_000 * seconds),
+        ))
     }
 
     fn restarted() -> Watch {
@@ -183,7 +197,8 @@ mod tests {
 
     #[test]
     fn a_repetition_serves_reads_although_the_others_have_finished() {
-        let restoring = restarted().judge(Survey(vec![(TABLE, FINISHED)]), Some(TABLE), Mono::default());
+        let restoring =
+            restarted().judge(Survey(vec![(TABLE, FINISHED)], BTreeSet::new()), Some(TABLE), Mono::default());
         assert_eq!(TABLE.state_in(&restoring), Some(Unfinished::Running));
     }
 }

@@ -41,6 +41,15 @@ pub fn arriving(ring: &Ring, table: &Table, me: NodeId) -> TokenSet {
     segments(ring).filter(arrives).collect()
 }
 
+/// Whether the ring's transfer has yet to bring any of these tokens of a table to a new owner.
+pub fn is_moving(ring: &Ring, table: &Table, tokens: &TokenSet) -> bool {
+    let Some(settings) = ring.settings(&table.keyspace).filter(|_| ring.transfer.is_some()) else { return false };
+    segments(ring).filter(|segment| tokens.overlaps(*segment)).any(|segment| {
+        let sets = ring.owner_sets(settings, segment.last);
+        ring.phase(segment.last) != Phase::New && sets.after.iter().any(|owner| !sets.before.contains(owner))
+    })
+}
+
 /// Remembers the tokens that one node shares with each other owner, because finding them walks the whole ring.
 #[derive(Default)]
 pub struct Sharing {

@@ -7,7 +7,7 @@ use crate::{
     heal::{Obstacle, flush},
     local::Data,
     node::Node,
-    owners::meets_every_majority,
+    owners::{self, meets_every_majority},
 };
 use kula_actor::Reply;
 use kula_placement::Ring;
@@ -71,10 +71,10 @@ impl Sources {
 
     /// The number of whole owners that must lack a sealed value before it counts as deleted. One is believed only where no second
     /// can be waited for: the range has no other, or a transfer needs this replica.
-    fn prove_delete(&self, node: &Node, enough: Enough) -> usize {
+    fn prove_delete(&self, enough: Enough, is_moving: bool) -> usize {
         match enough {
             Enough::Last => 1,
-            Enough::One if self.away.is_empty() || node.ring().transfer.is_some() => 1,
+            Enough::One if self.away.is_empty() || is_moving => 1,
             Enough::One | Enough::Quorum => self.need.min(2),
         }
     }
@@ -94,7 +94,8 @@ pub async fn from_owners(
         return (Pulled::default(), Some(obstacle));
     }
     let (mut all, mut nearby) = (Coverage::new(tokens, need), Coverage::new(tokens, near_need));
-    let (mut whole, deletes_from) = (Pulled::default(), Some(sources.prove_delete(node, enough)));
+    let is_moving = node.schema().table(scope.table).is_some_and(|it| owners::is_moving(&node.ring(), it, tokens));
+    let (mut whole, deletes_from) = (Pulled::default(), Some(sources.prove_delete(enough, is_moving)));
     for (at, peer) in others.iter().enumerate() {
         let asked = tokens.without(&whole.tokens);
         let exchange = Exchange::new(node, *peer, scope, Direction::Pull, &asked);

@@ -12,6 +12,7 @@ use crate::{
 };
 use kula_replica::Restoring;
 use kula_schema::Table;
+use kula_types::NodeId;
 use std::sync::Arc;
 
 pub fn is_behind(node: &Node) -> bool {
@@ -19,7 +20,7 @@ pub fn is_behind(node: &Node) -> bool {
     !restoring.is_empty() && node.schema().tables().any(|table| restoring.is_behind(table.id))
 }
 
-/// Lets each table that is behind count again, if all its ranges have a whole owner within reach.
+/// Lets each table that is behind count again, once each of its ranges has the rows of a whole owner, or can expect none.
 pub async fn catch_up(node: &Node) {
     for table in node.schema().tables() {
         let began_under = node.restoring.borrow().clone();
@@ -34,14 +35,17 @@ pub async fn catch_up(node: &Node) {
     }
 }
 
-/// Returns whether all tokens were pulled.
+/// Returns whether all tokens were pulled, except those whose owners have all stopped. There no replica is better than this one.
 async fn pull_all(node: &Node, table: &Table, goes_on: &dyn Fn() -> bool) -> bool {
-    let (ring, mut is_whole) = (node.ring(), true);
-    let split =
-        |(owners, owned): (Vec<_>, _)| (Sources::of(node, &ring, &owners).others, scope::split(node, table, &owned));
-    for (others, parts) in Vec::from_iter(owners::by_owners(&ring, table, node.me).into_iter().map(split)) {
-        for (scope, tokens) in parts {
-            is_whole &= pull::from_one_owner(node, (scope, &tokens), &others, None, goes_on).await.tokens == tokens;
+    let (ring, restoring, mut is_whole) = (node.ring(), node.restoring.borrow().clone(), true);
+    let has_stopped = |owner: &NodeId| *owner == node.me || restoring.stopped.contains(owner) || ring.is_lost(*owner);
+    for (owners, owned) in owners::by_owners(&ring, table, node.me) {
+        let mut others = Sources::of(node, &ring, &owners).others;
+        // A node of release 0.5.0 answers although its restore has stopped.
+        others.sort_by_key(has_stopped);
+        for (scope, tokens) in scope::split(node, table, &owned) {
+            let pulled = pull::from_one_owner(node, (scope, &tokens), &others, None, goes_on).await;
+            is_whole &= pulled.tokens == tokens || owners.iter().all(has_stopped);
         }
     }
     is_whole

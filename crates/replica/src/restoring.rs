@@ -22,6 +22,8 @@ pub struct Restoring {
     /// The restore of the cluster, which concerns every table.
     pub of_cluster: Option<Unfinished>,
     pub of_tables: BTreeMap<TableId, Unfinished>,
+    /// The other members on which all these restores have stopped too.
+    pub stopped: BTreeSet<NodeId>,
     /// The tables that were `Behind`, and of which this replica has since got all rows of a whole owner.
     pub repaired: BTreeSet<TableId>,
 }

@@ -40,7 +40,11 @@ impl Exchange<'_> {
         }
         let peer = self.peer;
         for owner in up.iter().filter(|owner| **owner != peer) {
-            self.ask_about(*owner, &mut doubts, pairs).await?;
+            match self.ask_about(*owner, &mut doubts, pairs).await {
+                // One owner was to be believed only while no second could be waited for.
+                Err(CompareError::Unreachable) => deletes_from = deletes_from.map(|needed| needed.max(2)),
+                asked => asked?,
+            }
         }
         let mut undecided = Vec::new();
         for Doubt { pair, answers } in doubts {
@@ -92,7 +96,6 @@ impl Exchange<'_> {
                 // The owner may be whole in some of these ranges.
                 Err(CompareError::Unknown) if asked.len() > 1 => batch = 1,
                 Err(CompareError::Unknown) => done += 1,
-                Err(CompareError::Unreachable) => return Ok(()),
                 Err(failure) => return Err(failure),
             }
         }

@@ -189,6 +189,20 @@ fn a_replica_that_is_behind_in_a_restore_gets_the_rows_of_one_that_has_finished_
     }
 }
 
+#[test]
+fn the_replicas_of_a_range_serve_again_if_the_restore_has_stopped_on_all_of_them() {
+    let mut cluster = Cluster::new(3, 3);
+    let step = |cluster: &mut Cluster, stopped: &[usize]| {
+        let stopped = stopped.iter().copied().map(id).collect();
+        let behind = Restoring { of_cluster: Some(Unfinished::Behind), stopped, ..Restoring::default() };
+        (0..3).for_each(|member| cluster.step(member, Event::Restoring(behind.clone())));
+        cluster.run_for(HEALING);
+        cluster.members[0].machine.restoring().is_behind(cluster.table)
+    };
+    assert!(step(&mut cluster, &[0, 1]));
+    assert!(!step(&mut cluster, &[0, 1, 2]));
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 24, ..kula_testkit::property() })]
 
