@@ -28,7 +28,9 @@ TABLES_MAX = 16_384
 
 class Cluster:
     def __init__(self, stack: ExitStack, options: argparse.Namespace) -> None:
-        self.nodes = cluster(stack, options, options.nodes, "node.threads=1", "node.memory=2GiB")
+        # The suite drops a keyspace with one copy, of which the stopped node has a share.
+        forced = ["schema.force_removals=true"] if options.one_down else []
+        self.nodes = cluster(stack, options, options.nodes, "node.threads=1", "node.memory=2GiB", *forced)
         if options.one_down:
             self.nodes.pop().stop()
         self.servers = [node.cql() for node in self.nodes]
