@@ -1,7 +1,7 @@
 //! The harm to one node's sealed data.
 
 use super::{
-    SEGMENT_BYTES, Story,
+    Story,
     files::{self, Snapshot},
     replicas::{self, Short},
     tables,
@@ -76,10 +76,10 @@ pub fn put_old_shard_back(story: &mut Story, name: &str) -> Outcome {
     replicas::demand_whole(story)
 }
 
-/// Fills a few segments of every commit log. Until then a log can replay all that an old shard lacks.
+/// Fills a few of the 1 MiB segments of every commit log. Until then a log can replay all that an old shard lacks.
 fn turn_log_over(drill: &mut Drill) -> Outcome {
     drill.execute(&format!("CREATE TABLE {KEYSPACE}.filler (k int PRIMARY KEY, v text)"))?;
-    let value = "v".repeat(SEGMENT_BYTES / 8);
+    let value = "v".repeat(64 << 10);
     for key in 0..64 {
         let insert = format!("INSERT INTO {KEYSPACE}.filler (k, v) VALUES ({key}, '{value}')");
         drill

@@ -31,8 +31,6 @@ const SHORT_DICE: u64 = 1 << 53;
 const TURNS: u64 = 2;
 /// Few ring partitions make rounds and transfers cheap.
 const PARTITIONS: usize = 8;
-/// Small segments let few writes turn a commit log over.
-const SEGMENT_BYTES: usize = 64 << 10;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Fault {
@@ -58,12 +56,8 @@ pub fn act(seed: u64, sandbox: &Sandbox, record: &mut Record) -> Outcome {
     let (layout, replication) = any_layout(&mut dice);
     let shards = dice.pick(&[1, 2]);
     record.tell(&format!("a cluster of {layout}, with storage.shards = {shards} and no sweep"));
-    let settings = vec![
-        "repair.sweep_every=off".into(),
-        "repair.seal_every=2s".into(),
-        format!("storage.shards={shards}"),
-        format!("storage.commitlog_segment={SEGMENT_BYTES}"),
-    ];
+    let settings =
+        vec!["repair.sweep_every=off".into(), "repair.seal_every=2s".into(), format!("storage.shards={shards}")];
     let cluster = Cluster::start_with(sandbox, 0, &layout, true, settings)?;
     let mut story = Story { drill: Drill::new(dice, sandbox, record, cluster, true), tokens: Tokens::new() };
     story.drill.count("stories of short replicas");
