@@ -17,8 +17,11 @@ use std::collections::BTreeSet;
 
 /// Ends once this node also has the rows of a second owner, wherever one is whole and within reach.
 pub async fn compare(node: &Node, piece: &Piece, control: &Control) -> Result<(), CompareError> {
+    if planted(Mutant::CopyNotCompared) {
+        return Ok(());
+    }
     let (ring, schema) = (node.ring(), node.schema());
-    let Some(table) = schema.table(piece.table).filter(|_| !planted(Mutant::CopyNotCompared)) else { return Ok(()) };
+    let Some(table) = schema.table(piece.table) else { return Ok(()) };
     let mut parts = Vec::new();
     // An owner that stays has a copy of its own, and gains none.
     for (owners, owned) in owners::by_owners(&ring, table, node.me).iter().filter(|(it, _)| !it.contains(&node.me)) {

@@ -186,7 +186,10 @@ async fn heal_by(
 
 /// Whether the sealed data of the piece's first source cannot be shown to equal that of a second owner.
 async fn is_doubted(node: &Node, scope: Scope, piece: &Piece, others: &[NodeId]) -> bool {
-    if scope.seal.agreed().is_none() || planted(Mutant::CopyNotCompared) {
+    if planted(Mutant::CopyNotCompared) {
+        return false;
+    }
+    if scope.seal.agreed().is_none() {
         return false;
     }
     for (source, tokens) in piece.read_alone() {
