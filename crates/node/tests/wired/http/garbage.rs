@@ -117,7 +117,8 @@ fn a_client_that_falls_silent_is_cut() {
     later_head.send(b"GET /kv/kv/default/a HT").unwrap();
     let cut = body.answer(true).unwrap();
     assert_eq!(cut.problem(), "408 K0116");
-    assert!(later_head.drain().is_empty());
+    let answer = later_head.drain();
+    assert!(answer.starts_with(b"HTTP/1.1 408"), "{:?}", String::from_utf8_lossy(&answer));
     let answer = head.drain();
     assert!(answer.is_empty() || answer.starts_with(b"HTTP/1.1 408"), "{:?}", String::from_utf8_lossy(&answer));
     serves_on(&node);
