@@ -199,7 +199,9 @@ fn the_replicas_of_a_range_serve_again_if_the_restore_has_stopped_on_all_of_them
         cluster.run_for(HEALING);
         cluster.members[0].machine.restoring().is_behind(cluster.table)
     };
+    cluster.members[2].is_up = false;
     assert!(step(&mut cluster, &[0, 1]));
+    cluster.members[2].is_up = true;
     assert!(!step(&mut cluster, &[0, 1, 2]));
 }
 
