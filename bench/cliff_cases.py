@@ -172,11 +172,11 @@ def hundred_elements(n: int) -> list[str]:
     return [f"UPDATE {{t}} SET m = m + {{{elements}}} WHERE {ROW}"]
 
 
-# The pairs of the short form: a large collection, a counter with many entries, and an `IN`.
+# The pairs of the short form: a large collection, a counter with many entries, and an `IN`. Each has the requests of a turn.
 SHORT = [
-    ("hundreds of elements", "write a column", Beside(1, hundred_elements)),
-    ("additions to an item", "add to an item", replace(CART.besides["additions to an item"], small=42)),
-    ("rows", "read rows by IN", replace(ROWS.besides["rows"], small=1)),
+    ("hundreds of elements", "write a column", Beside(1, hundred_elements), 12),
+    ("additions to an item", "add to an item", replace(CART.besides["additions to an item"], small=42), 12),
+    ("rows", "read rows by IN", replace(ROWS.besides["rows"], small=1), 1),
 ]
 
 # The pairs that grow for a reason that docs/reference/limits.md gives.

@@ -203,7 +203,7 @@ class Client:
         def turn() -> Cost:
             served, work = self.served(), self.work()
             sent, until = loopback_bytes(), time.monotonic() + turns.seconds
-            most = max(turns.requests, 10 * under_way)
+            most = turns.requests if under_way == 1 else max(turns.requests, 10 * under_way)
             items = takewhile(lambda n: n < under_way or time.monotonic() < until, islice(count(), most))
             answered = send(items)
             sent, used = loopback_bytes() - sent, (self.work() - work).total()

@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 import argparse
+import math
 import shlex
 import subprocess
 from collections.abc import Iterator
@@ -124,13 +125,15 @@ def short_sweep(options: argparse.Namespace) -> list[Pair]:
     node = CountedNode(options.binary, "n1", options.address, *SETTINGS, *timeouts, "node.threads=1")
     with node:
         client, filled, pairs = client_of([started(node)]), [], []
-        for name, statement, beside in SHORT:
+        for name, statement, beside, requests in SHORT:
             shape = next(it for it in SHAPES if statement in it.statements)
             case = Case(replace(shape, besides={name: beside}), name, "memtable")
-            filled.append((case, statement, [case.fill(client, size) for size in beside.sizes()]))
+            # A turn that ended by the clock would have fewer requests on a busy machine, and so another count for each.
+            turns = Turns(requests, seconds=math.inf, count=5)
+            filled.append((case, statement, turns, [case.fill(client, size) for size in beside.sizes()]))
         node.restart_counted()
-        client, turns = client_of([node]), Turns(requests=12, seconds=0.5, count=5)
-        for case, statement, tables in filled:
+        client = client_of([node])
+        for case, statement, turns, tables in filled:
             costs = (client.cost(for_table(case.shape.statements[statement], it), turns, 1) for it in tables)
             # Other suites of CI share the loopback interface, so its bytes say nothing.
             small, large = (replace(cost, sent=0) for cost in costs)

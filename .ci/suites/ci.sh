@@ -124,7 +124,8 @@ suite_packages() {
 suite ageing beside binary "the ageing run"
 suite_ageing() { integration/ageing/run "$binary"; }
 
-suite cliffs idle "binary programs" "requests beside large rows and partitions, by counts of instructions"
+# A node under Valgrind misses its deadlines in the lane `idle`.
+suite cliffs beside "binary programs" "requests beside large rows and partitions, by counts of instructions"
 suite_cliffs() { bench/cliffs "$binary" --short --address 127.83.0.1; }
 
 suite manual idle programs "the manual as a site, with each link and anchor"
