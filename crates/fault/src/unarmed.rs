@@ -25,11 +25,13 @@ pub fn inside<R>(run: impl FnOnce() -> R) -> R {
 }
 
 /// Whether this mutant is active: never.
+#[inline]
 pub const fn planted(_: Mutant) -> bool {
     false
 }
 
 /// Whether this site fires now: never.
+#[inline]
 pub const fn buggify(_: Site) -> bool {
     false
 }

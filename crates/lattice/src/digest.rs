@@ -6,7 +6,10 @@
 //! length prefix, so different normal forms give different streams. Only the hash leaves the process, and only nodes of
 //! the same protocol version compare hashes, so a new version may change the layout.
 
-use crate::{Cell, CellId, Dots, Partition, RangeFloors, Row, Slice, SlicePage, codec::RowCursor};
+use crate::{
+    Cell, CellId, Dots, Partition, RangeFloors, Row, Slice, SlicePage,
+    codec::{RowCursor, ValueRef},
+};
 use kula_fault::{Mutant, planted};
 use kula_types::{ClusteringKey, ColumnId, Key, Timestamp};
 use std::{fmt, ops::Bound};
@@ -238,6 +241,19 @@ impl Hasher {
         }
     }
 
+    /// Appends fields of fixed lengths, with one check of the room for all.
+    #[inline(always)]
+    fn fields(&mut self, write: impl FnOnce(&mut Fields<'_>)) {
+        if self.len > self.buffer.len() - FIELDS_BYTES_MAX {
+            self.spill();
+        }
+        let Some(room) = self.buffer[self.len..].first_chunk_mut() else { unreachable!("room was made") };
+        let mut fields = Fields { room, len: 0 };
+        write(&mut fields);
+        self.len += fields.len;
+    }
+
+    #[cold]
     fn spill(&mut self) -> &mut Xxh3 {
         let earlier = self.earlier.get_or_insert_default();
         earlier.update(&self.buffer[..std::mem::take(&mut self.len)]);
@@ -249,26 +265,87 @@ impl Hasher {
     }
 }
 
+/// A tag, a key and an expiry.
+const FIELDS_BYTES_MAX: usize = 1 + 33 + 8;
+
+/// Fields that are written straight into a `Hasher`. The methods are inlined, so that their offsets are constants.
+struct Fields<'a> {
+    room: &'a mut [u8; FIELDS_BYTES_MAX],
+    len: usize,
+}
+
+impl Fields<'_> {
+    #[inline(always)]
+    fn put<const BYTES: usize>(&mut self, bytes: [u8; BYTES]) {
+        self.room[self.len..self.len + BYTES].copy_from_slice(&bytes);
+        self.len += BYTES;
+    }
+
+    #[inline(always)]
+    fn key(&mut self, key: Key) {
+        let (ts, mid) = key.parts();
+        self.put(ts.micros().to_le_bytes());
+        self.put([u8::from(mid.is_none())]);
+        if let Some((actor, epoch, seq)) = mid {
+            self.put(actor.0.to_le_bytes());
+            self.put(u64::from(epoch).to_le_bytes());
+            self.put(seq.to_le_bytes());
+        }
+    }
+
+    #[inline(always)]
+    fn value(&mut self, tag: Tag, key: Key, exp: Option<Timestamp>) {
+        self.put([tag as u8]);
+        self.key(key);
+        self.expiry(exp);
+    }
+
+    #[inline(always)]
+    fn expiry(&mut self, exp: Option<Timestamp>) {
+        // i64::MIN is not a valid timestamp, so it stands for None.
+        self.put(exp.map_or(i64::MIN, Timestamp::micros).to_le_bytes());
+    }
+}
+
 impl<'a> Walk<'a> {
     /// As `row`, for a row of which nothing is hidden.
-    fn plain_row(&mut self, clustering: &'a [u8], row: RowCursor<'_>) {
+    #[inline]
+    fn plain_row(&mut self, clustering: &'a [u8], mut row: RowCursor<'_>) {
         self.position = Position::Row(clustering);
         self.floor(Tag::RowFloor, row.floor);
         if let Some(marker) = row.marker {
             self.value(Tag::Marker, marker.key, marker.exp);
+            if row.collections().next().is_none() {
+                self.cells_like(marker, &mut row);
+            }
         }
         for (column, floor) in row.collections() {
             self.floor(Tag::Collection, Some(floor));
             self.column(column);
         }
-        for cell in row {
-            self.tag(Tag::Cell);
-            self.column(cell.column);
-            self.bytes(cell.path);
+        while let Some(cell) = row.next() {
+            self.cell_id(cell.column, cell.path);
             if let Some(value) = cell.value {
                 self.value(Tag::Value, value.key, value.exp);
+                if cell.floor.is_none() {
+                    self.cells_like(value, &mut row);
+                }
             }
             self.floor(Tag::CellFloor, cell.floor);
+        }
+    }
+
+    /// Adds the next cells while they have the key and the expiry of `last`, which must be the last key that the cursor has read.
+    /// Most cells do, and their records are copies of one.
+    #[inline(always)]
+    fn cells_like(&mut self, last: ValueRef<'_>, row: &mut RowCursor<'_>) {
+        let mut record = [0; FIELDS_BYTES_MAX];
+        let mut fields = Fields { room: &mut record, len: 0 };
+        fields.value(Tag::Value, last.key, last.exp);
+        let len = fields.len;
+        while let Some((column, path)) = row.next_with_same_key(last.exp) {
+            self.cell_id(column, path);
+            self.hash.fields(|fields| (*fields.room, fields.len) = (record, len));
         }
     }
 
@@ -315,9 +392,7 @@ impl<'a> Walk<'a> {
         if own_floor.is_none() && value.is_none() && dots.is_none() {
             return;
         }
-        self.tag(Tag::Cell);
-        self.column(id.column);
-        self.bytes(&id.path);
+        self.cell_id(id.column, &id.path);
         if let Some(value) = value {
             self.value(Tag::Value, value.key, value.exp);
         }
@@ -335,7 +410,7 @@ impl<'a> Walk<'a> {
             self.number(dot.actor().0);
             self.number(u64::from(dot.epoch()));
             self.number(dot.seq());
-            self.expiry(live.exp);
+            self.hash.fields(|fields| fields.expiry(live.exp));
         }
         for run in dots.seen.iter() {
             self.tag(Tag::Seen);
@@ -346,24 +421,52 @@ impl<'a> Walk<'a> {
         }
     }
 
-    fn value(&mut self, tag: Tag, key: Key, exp: Option<Timestamp>) {
-        self.tag(tag);
-        self.key(key);
-        self.expiry(exp);
+    #[inline(always)]
+    fn cell_id(&mut self, column: ColumnId, path: &[u8]) {
+        self.record().fields(|fields| {
+            fields.put([Tag::Cell as u8]);
+            fields.put(column.0.to_le_bytes());
+            fields.put((path.len() as u64).to_le_bytes());
+        });
+        if !path.is_empty() {
+            self.hash.update(path);
+        }
     }
 
+    #[inline(always)]
+    fn value(&mut self, tag: Tag, key: Key, exp: Option<Timestamp>) {
+        self.record().fields(
+            #[inline(always)]
+            |fields| fields.value(tag, key, exp),
+        );
+    }
+
+    #[inline(always)]
     fn floor(&mut self, tag: Tag, floor: Option<Key>) {
         if planted(Mutant::DigestOfVisible) {
             return;
         }
         if let Some(floor) = floor {
             self.tag(tag);
-            self.key(floor);
+            self.hash.fields(|fields| fields.key(floor));
         }
     }
 
-    /// Begins a record, after the pending position that it belongs to.
     fn tag(&mut self, tag: Tag) {
+        self.record().update(&[tag as u8]);
+    }
+
+    /// Begins a record, after the pending position that it belongs to.
+    #[inline(always)]
+    fn record(&mut self) -> &mut Hasher {
+        if !matches!(self.position, Position::Nowhere) {
+            self.pending_position();
+        }
+        &mut self.hash
+    }
+
+    #[inline]
+    fn pending_position(&mut self) {
         match std::mem::replace(&mut self.position, Position::Nowhere) {
             Position::Nowhere => {}
             Position::Statics => self.hash.update(&[Tag::Statics as u8]),
@@ -372,31 +475,13 @@ impl<'a> Walk<'a> {
                 self.bytes(clustering);
             }
         }
-        self.hash.update(&[tag as u8]);
-    }
-
-    fn key(&mut self, key: Key) {
-        let (ts, mid) = key.parts();
-        self.hash.update(&ts.micros().to_le_bytes());
-        match mid {
-            None => self.hash.update(&[1]),
-            Some((actor, epoch, seq)) => {
-                self.hash.update(&[0]);
-                self.number(actor.0);
-                self.number(u64::from(epoch));
-                self.number(seq);
-            }
-        }
     }
 
     fn optional_key(&mut self, key: Option<Key>) {
-        self.hash.update(&[u8::from(key.is_some())]);
-        key.into_iter().for_each(|key| self.key(key));
-    }
-
-    fn expiry(&mut self, exp: Option<Timestamp>) {
-        // i64::MIN is not a valid timestamp, so it stands for None.
-        self.hash.update(&exp.map_or(i64::MIN, Timestamp::micros).to_le_bytes());
+        self.hash.fields(|fields| {
+            fields.put([u8::from(key.is_some())]);
+            key.into_iter().for_each(|key| fields.key(key));
+        });
     }
 
     fn column(&mut self, column: ColumnId) {

@@ -141,6 +141,23 @@ impl<'a> RowCursor<'a> {
         Some((path, body))
     }
 
+    /// Takes the next cell of a plain row if it is a value with the key before it and this expiry, and has no tombstone.
+    /// Returns its column and its path.
+    #[inline(always)]
+    pub(crate) fn next_with_same_key(&mut self, exp: Option<Timestamp>) -> Option<(ColumnId, &'a [u8])> {
+        let (left, mut reader) = (self.cells_left.checked_sub(1)?, Reader::new(self.reader.rest));
+        let flags = reader.byte().filter(|flags| flags & !(CELL_SAME_COLUMN | CELL_PATH) == CELL_VALUE)?;
+        let column = if flags & CELL_SAME_COLUMN == 0 { ColumnId(reader.word()?) } else { self.column? };
+        let path = if flags & CELL_PATH == 0 { &[] } else { reader.bytes()? };
+        reader.byte().filter(|flags| *flags == KEY_SAME | exp.map_or(0, |_| VALUE_EXPIRES))?;
+        if let Some(exp) = exp {
+            reader.word().filter(|micros| micros.cast_signed() == exp.micros())?;
+        }
+        reader.bytes()?;
+        (self.cells_left, self.column, self.reader.rest) = (left, Some(column), reader.rest);
+        Some((column, path))
+    }
+
     /// Passes over the other cells of the last cell's column, in a plain row. Returns their part of `Row::whole_bytes`.
     pub(crate) fn skip_column(&mut self) -> Option<usize> {
         let (mut reader, mut whole_bytes, mut last_key) = (Reader::new(self.reader.rest), 0, None);

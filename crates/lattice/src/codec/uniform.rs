@@ -8,8 +8,7 @@ use kula_types::{ColumnId, Key, Timestamp};
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct UniformRow {
-    pub timestamp: Timestamp,
-    pub epoch: u32,
+    pub key: Key,
     pub exp: Option<Timestamp>,
     pub cells: usize,
     /// Bytes of the encoded row.
@@ -17,10 +16,10 @@ pub(crate) struct UniformRow {
 }
 
 impl UniformRow {
-    /// The row at the start of `bytes`, if it is uniform and its marker has no body. `visit` gets each cell's body, perhaps
+    /// The row at the start of `bytes`, if it is uniform and its marker has no body. `visit` gets each cell, perhaps
     /// also of a row that then turns out to be of another kind.
     #[inline]
-    pub fn read(bytes: &[u8], mut visit: impl FnMut(&[u8])) -> Option<UniformRow> {
+    pub fn read(bytes: &[u8], mut visit: impl FnMut(ColumnId, &[u8])) -> Option<UniformRow> {
         let mut reader = Reader::new(bytes);
         reader.byte().filter(|flags| *flags == ROW_MARKER | ROW_CELLS)?;
         let marker = reader.value().filter(|marker| marker.body.is_some_and(<[u8]>::is_empty))?;
@@ -29,15 +28,15 @@ impl UniformRow {
         let mut last_column = None;
         for _ in 0..cells {
             reader.byte().filter(|flags| *flags == CELL_VALUE)?;
-            last_column = Some(reader.word().filter(|column| Some(*column) > last_column)?);
+            let column = reader.word().filter(|column| Some(*column) > last_column)?;
+            last_column = Some(column);
             reader.byte().filter(|flags| *flags == value_flags)?;
             if let Some(exp) = marker.exp {
                 reader.word().filter(|micros| micros.cast_signed() == exp.micros())?;
             }
-            visit(reader.bytes()?);
+            visit(ColumnId(column), reader.bytes()?);
         }
-        let (timestamp, epoch) = (marker.key.ts(), marker.key.epoch());
-        Some(UniformRow { timestamp, epoch, exp: marker.exp, cells, len: bytes.len() - reader.rest.len() })
+        Some(UniformRow { key: marker.key, exp: marker.exp, cells, len: bytes.len() - reader.rest.len() })
     }
 
     /// Lists the column and the bytes of each cell, and returns the bytes before the first. None unless all cells of the valid

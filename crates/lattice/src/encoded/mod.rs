@@ -144,10 +144,10 @@ impl Facts {
     /// Notes the row at the start of `bytes`, and returns its length and the heap bytes of its structs. None unless it is plain.
     fn inspect(&mut self, bytes: &[u8]) -> Option<(usize, usize)> {
         let mut heap = 0;
-        let Some(row) = UniformRow::read(bytes, |body| heap += value_heap_bytes(body.len())) else {
+        let Some(row) = UniformRow::read(bytes, |_, body| heap += value_heap_bytes(body.len())) else {
             return self.inspect_part_by_part(bytes);
         };
-        self.note(Written::At(row.timestamp, row.epoch));
+        self.note_key(row.key);
         row.exp.into_iter().for_each(|exp| self.ends_at(exp));
         (row.len <= encoded_bytes_max(row.cells)).then_some((row.len, heap + row.cells * size_of::<(CellId, Cell)>()))
     }
@@ -312,12 +312,36 @@ impl EncodedRows {
         self.cursors().for_each(|(_, row)| visit_parts(row, &mut visit));
     }
 
+    /// As `for_each_part`, but a row from one `INSERT` gives only its marker if the row before has given the same slots. The
+    /// number is that of the cells that are left out, which have the marker's key and expiry.
+    #[inline]
+    pub fn for_each_new_part(&self, mut visit: impl FnMut(RowPart, usize)) {
+        let mut columns = SmallVec::<[ColumnId; 32]>::new();
+        for (_, row) in self.rows() {
+            let (mut known, mut is_known) = (columns.iter(), !columns.is_empty());
+            let uniform =
+                is_known.then(|| UniformRow::read(row, |column, _| is_known &= known.next() == Some(&column)));
+            if let Some(UniformRow { key, exp, cells, .. }) = uniform.flatten().filter(|_| is_known) {
+                let value = Some(PartValue { exp, is_stub: false });
+                visit(RowPart { slot: Slot::Marker, key, value, begins_cell: false }, cells);
+                continue;
+            }
+            columns.clear();
+            visit_parts(open(row), |part| {
+                if let Slot::Value(column) = part.slot {
+                    columns.push(column);
+                }
+                visit(part, 0);
+            });
+        }
+    }
+
     /// Calls `visit` with the timestamp and expiry of each value and floor. Repetitions within a row may be left out.
     #[inline]
     pub(crate) fn for_each_time(&self, mut visit: impl FnMut(Timestamp, Option<Timestamp>)) {
         for (_, row) in self.rows() {
-            match UniformRow::read(row, |_| ()) {
-                Some(row) => visit(row.timestamp, row.exp),
+            match UniformRow::read(row, |_, _| ()) {
+                Some(row) => visit(row.key.ts(), row.exp),
                 None => visit_parts(open(row), |part| visit(part.key.ts(), part.value.and_then(|value| value.exp))),
             }
         }

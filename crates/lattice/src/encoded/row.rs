@@ -156,7 +156,7 @@ mod tests {
             let row = Row { marker: Some(idempotency::marker(key, exp, None)), cells, ..Row::default() };
             let encoded = EncodedRow::of(&[1; 200], &row);
             assert_eq!(encoded.known.facts(&encoded.entry).map(|facts| facts.first_end), Some(exp));
-            assert_eq!(UniformRow::read(split(&encoded.entry).1, |_| ()).map(|row| row.cells), Some(3));
+            assert_eq!(UniformRow::read(split(&encoded.entry).1, |_, _| ()).map(|row| row.cells), Some(3));
         }
     }
 }

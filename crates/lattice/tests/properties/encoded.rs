@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use kula_lattice::{
-    Cell, CellId, CellRange, EncodedRow, Join, NamedCells, Partition, Row, RowDigests, RowsBuilder, Slice, SliceLimit,
-    SlicePage, Slot,
+    Cell, CellId, CellRange, EncodedRow, Join, NamedCells, Partition, Row, RowDigests, RowPart, RowsBuilder, Slice,
+    SliceLimit, SlicePage, Slot,
     codec::{Input, ShownCell, ShownCells, decode_partition, encode_partition},
     idempotency,
 };
@@ -120,6 +120,23 @@ proptest! {
     fn plain_rows_stay_encoded(partition in lattice::partition().prop_map(with_plain_rows)) {
         let (encoded, structs) = forms(&partition);
         prop_assert_eq!(encoded.rows.encoded().is_some(), !structs.rows.is_empty());
+    }
+
+    #[test]
+    fn new_parts_stand_for_all_parts(rows in prop::collection::vec(prop_oneof![inserted_row(), lattice::row().prop_map(plain)], 1..40)) {
+        let rows = (0_u8..).zip(rows).map(|(at, row)| (ClusteringKey::copy_from(&[at]), row)).collect();
+        let (encoded, _) = forms(&Partition { rows, ..Partition::default() }.pruned());
+        let (mut all, mut new) = (<(BTreeSet<_>, Vec<_>, usize)>::default(), <(BTreeSet<_>, Vec<_>, usize)>::default());
+        let add = |(slots, values, cells): &mut (BTreeSet<_>, Vec<_>, usize), part: RowPart, further: usize| {
+            slots.insert(part.slot);
+            values.extend(vec![(part.key, part.value.map(|it| (it.exp, it.is_stub))); 1 + further]);
+            *cells += usize::from(part.begins_cell) + further;
+        };
+        if let Some(rows) = encoded.rows.encoded() {
+            rows.for_each_part(|part| add(&mut all, part, 0));
+            rows.for_each_new_part(|part, further| add(&mut new, part, further));
+        }
+        prop_assert_eq!(new, all);
     }
 
     #[test]

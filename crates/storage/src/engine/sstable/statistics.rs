@@ -524,7 +524,7 @@ impl Tally {
         }
         if let Some(rows) = partition.rows.encoded() {
             self.rows += rows.rows().len() as u64;
-            rows.for_each_part(|part| self.part(part));
+            rows.for_each_new_part(|part, further_cells| self.part(part, further_cells as u64));
             span = rows.rows().next().zip(rows.rows().next_back()).map(|(first, last)| (first.0, last.0));
             if self.has_causal {
                 self.contents.siblings_max.get_or_insert_default();
@@ -550,14 +550,16 @@ impl Tally {
         }
     }
 
+    /// The `further_cells` have values like this one, in slots that are counted already.
     #[inline]
-    fn part(&mut self, RowPart { slot, key, value, begins_cell }: RowPart) {
-        self.cells += u64::from(begins_cell);
+    fn part(&mut self, RowPart { slot, key, value, begins_cell }: RowPart, further_cells: u64) {
+        self.cells += u64::from(begins_cell) + further_cells;
         self.slot(slot);
         match value {
             Some(PartValue { exp, is_stub }) => {
                 widen(&mut self.values, key.ts());
                 self.expiry(is_stub, exp);
+                self.contents.lasting_bodies += if exp.is_none() { further_cells } else { 0 };
                 self.raise_ceiling(key);
             }
             None => self.floor(Some(key)),
