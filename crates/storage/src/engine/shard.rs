@@ -152,7 +152,7 @@ impl Shard {
             disk.create_dir(&directory)?;
             disk.sync_dir("")?;
         }
-        let ShardTables { manifest, tables, findings } = start.run_with(shared.cache)?;
+        let ShardTables { manifest, stored_generation, tables, findings } = start.run_with(shared.cache)?;
         let manifest = LiveManifest::new(manifest);
         let mut shard = Shard {
             index,
@@ -174,7 +174,7 @@ impl Shard {
             merge_space: MergeSpaceShare::new(shared.merge_space),
             flush_at_most: usize::MAX,
             writer: ManifestWriter::new(&manifest),
-            shared_generation: Arc::new(manifest.generation.into()),
+            shared_generation: Arc::new(stored_generation.into()),
             manifest,
             owned: OwnedTokens::default(),
             trees: HashTrees::default(),

@@ -38,6 +38,8 @@ pub struct ShardStart<'a> {
 /// The open SSTables of a shard and the manifest that names them.
 pub struct ShardTables {
     pub manifest: Manifest,
+    /// The generation on the disk. It is behind the manifest's if a full disk has refused the changes of this start.
+    pub stored_generation: u64,
     pub tables: Vec<Sstable>,
     pub findings: Vec<TableFinding>,
 }
@@ -160,8 +162,9 @@ impl ShardStart<'_> {
         finder.attach_indexes(&names);
         let Finder { tables, replaced, kept, damaged, findings, generation, .. } = finder;
         let metas: Vec<SstableMeta> = tables.iter().map(|table| *table.meta()).collect();
+        let earlier_generation = manifest.generation;
         if stored.is_some() && metas == manifest.tables && damaged == manifest.damaged {
-            return Ok(ShardTables { manifest, tables, findings });
+            return Ok(ShardTables { manifest, stored_generation: earlier_generation, tables, findings });
         }
         manifest.damaged = damaged;
         if metas != manifest.tables {
@@ -176,10 +179,12 @@ impl ShardStart<'_> {
                 kept.into_iter().for_each(|file| drop(self.set_aside(file)));
                 drop(self.disk.sync_dir(&layout::shard_dir(self.shard)));
             }
-            Err(error) if error.is_full() && stored.is_some() => {}
+            Err(error) if error.is_full() && stored.is_some() => {
+                return Ok(ShardTables { manifest, stored_generation: earlier_generation, tables, findings });
+            }
             Err(error) => return Err(error.into()),
         }
-        Ok(ShardTables { manifest, tables, findings })
+        Ok(ShardTables { stored_generation: manifest.generation, manifest, tables, findings })
     }
 
     /// Deletes the staged SSTables that were not adopted, and all markers. Returns the names that remain.

@@ -11,7 +11,11 @@ use kula_disk::{
     sim::{Fault, Survivors, Target},
 };
 use kula_lattice::{Cell, CellId, Mutation, Partition, Slice};
-use kula_storage::{OpenedStorage, StorageConfig, StorageError, engine::Incoming, open};
+use kula_storage::{
+    OpenedStorage, StorageConfig, StorageError,
+    engine::{Incoming, Manifest},
+    open,
+};
 use kula_types::{ClusteringKey, ColumnId, DecoratedKey, Key, Mono, PartitionKey, TableId, Timestamp, Token};
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -216,6 +220,28 @@ fn an_error_at_any_call_deletes_no_damaged_block() {
         let is_there = |name: &str| disk.exists(name).unwrap();
         assert!(is_there(&data) || is_there(&format!("{data}.unreadable")), "call {call}");
     });
+}
+
+#[test]
+fn a_mending_whose_manifest_found_no_room_is_not_taken_for_a_shard_that_went_back() {
+    let (damaged, _) = with_a_lost_block();
+    let mut unwritten = 0;
+    for call in 0.. {
+        let disk = damaged.crash(Survivors::All);
+        disk.inject(Target::Any, call, Fault::Full);
+        let Ok(storage) = open_on(&disk) else { continue };
+        if disk.calls(Target::Any) <= call {
+            break;
+        }
+        disk.clear_faults();
+        let (mut identity, _, engine, _) = storage.into_parts();
+        unwritten += usize::from(Manifest::read(&disk, 0).unwrap().unwrap().generation < engine.shards[0].generation());
+        identity.record_shards();
+        identity.note_log().unwrap();
+        drop((identity, engine));
+        assert!(!unknown(&open_on(&disk).unwrap()).is_empty(), "call {call}");
+    }
+    assert!(unwritten > 0);
 }
 
 /// Fails each third disk call of a start once, and hands `check` the call's number and what a crash leaves of the disk then.
