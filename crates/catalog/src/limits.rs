@@ -76,5 +76,7 @@ pub const CONFIRM_TIMEOUT: Duration = Duration::from_secs(3);
 pub const MAJORITY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time after which a statement is not proposed any more, because others have come first all the time.
 pub const STATEMENT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Longest pause of a proposer that has won among several: time for some decrees, and little of `STATEMENT_TIMEOUT`.
+pub const WINNER_PAUSE_MAX: Duration = Duration::from_secs(2);
 /// Size of a delta from which further statements wait for the next proposal. The ring keeps the delta until then.
 pub const PROPOSED_BYTES: usize = 64 << 10;

@@ -200,3 +200,26 @@ fn keyspaces_that_wait_together_make_one_version_of_the_ring() {
     assert!(matches!(world.answers[&OperationId(3)], Err(CatalogError::KeyspaceExists { .. })));
     assert!(matches!(world.answers[&OperationId(4)], Err(CatalogError::KeyspaceConflict { .. })));
 }
+
+/// Each node has several clients, which send a statement as soon as their last one is answered.
+#[test]
+fn nodes_that_propose_all_the_time_take_turns() {
+    for seed in 0..3 {
+        let (mut world, mut sent) = (world(seed, 8), [0; 18]);
+        for step in 0..1_500 {
+            for (client, count) in (0u8..).zip(&mut sent) {
+                let last = OperationId(u64::from(client) * 1_000 + *count);
+                if *count == 0 || world.answers.contains_key(&last) {
+                    *count += 1;
+                    let column = column(&format!("c{}", last.0), Type::TEXT);
+                    let change = alter(TableChange::AddColumns(vec![(column, ColumnKind::Regular)]));
+                    world.ask(last.0 + 1, 1 + client % 3, 10 + step * 18 + i64::from(client), change);
+                }
+            }
+            world.run_for(Duration::from_millis(1));
+        }
+        let by_node = [0, 1, 2].map(|node| sent.iter().skip(node).step_by(3).sum::<u64>());
+        assert!(world.answers.values().all(Result::is_ok));
+        assert!(by_node.iter().all(|own| by_node.iter().all(|other| *other <= 2 * own)), "seed {seed}: {by_node:?}");
+    }
+}

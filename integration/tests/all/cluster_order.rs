@@ -1,14 +1,16 @@
 //! Schema statements that conflict: during a cut, at the same moment, and before the upgrade is finalized.
 
 use crate::{
-    cluster::{Cluster, Sandboxes, arguments, wait_for},
+    cluster::{Cluster, Sandboxes, arguments, name, wait_for},
     cluster_cql_schema::{CLIENT, at_once, read, replicate},
+    cluster_grows::{commit, newcomer, plan, waits},
     harness::{HANG, binary},
     restore_table::{kula, script},
     tls::{fails_with, succeeds},
     upgrade::{LAST_RELEASE, released},
 };
 use kula_cql::protocol::{Consistency, ErrorKind};
+use serde_json::json;
 use std::{cell::Cell, sync::Mutex};
 
 /// n3 and the other two run in turn, as the sides of a cut.
@@ -136,6 +138,32 @@ fn of_conflicting_statements_at_three_nodes_exactly_one_takes_effect() {
         assert!(refusals.len() == 2 && refusals.iter().all(is_judged), "{race:?}: {refusals:?}");
     }
     assert!(tables(&sandboxes, 1).iter().all(|name| !name.contains('@')));
+}
+
+#[test]
+fn one_of_three_creations_takes_effect_while_a_node_joins_and_leaves() {
+    let sandboxes = Sandboxes::new("order_members", 3);
+    let cluster = Cluster::start(&sandboxes);
+    replicate(&sandboxes.cql(1, CLIENT), "CREATE", 3);
+    let (first, spare) = (cluster.node(1), sandboxes.home.member(&name(4), &sandboxes.home.address_of(4)));
+    let (_fourth, mut made) = (newcomer(&spare, 4, &sandboxes), 0);
+    wait_for("n4 to wait", HANG, || waits(first, "n4"));
+    for change in ["join", "leave"] {
+        commit(first, &[json!({ "change": change, "node": "n4" })]);
+        wait_for("the transfer", HANG, || {
+            let refusals = Mutex::new(Vec::new());
+            at_once(&sandboxes, |cql, number| {
+                let answer = cql.query(&format!("CREATE TABLE shop.t{made} (k{number} int PRIMARY KEY)"));
+                refusals.lock().unwrap().extend(answer.err().map(|error| error.kind().unwrap().clone()));
+            });
+            let refusals = refusals.into_inner().unwrap();
+            let exists = |kind: &ErrorKind| matches!(kind, ErrorKind::AlreadyExists { .. });
+            assert!(refusals.len() == 2 && refusals.iter().all(exists), "t{made} in the {change}: {refusals:?}");
+            made += 1;
+            plan(first)["transfer"].is_null()
+        });
+    }
+    assert!((1..=3).all(|number| tables(&sandboxes, number).len() == made));
 }
 
 /// Nine instances of an application start together, and send each statement to another node, as drivers do.

@@ -297,10 +297,10 @@ impl Machine {
             Event::Request { id, now, change } => {
                 self.enqueue(Waiting { id, now, change, asked: context.now, settled: false, is_forced: false }, effects)
             }
-            Event::Committed { outcome } if self.statements.proposal.is_some() => {
-                self.decided(context, outcome, effects)
-            }
-            Event::Committed { outcome } => self.committed(context, outcome, effects),
+            Event::Committed { outcome } => match self.statements.proposal.take() {
+                Some(proposal) => self.decided(context, proposal, outcome, effects),
+                None => self.committed(context, outcome, effects),
+            },
             Event::Stored { outcome } => self.stored(context, outcome, effects),
             Event::Tick => {
                 self.compare(context, effects);

@@ -20,9 +20,9 @@ use std::{collections::BTreeSet, sync::Arc};
 /// The statements that this node merges into the schema if it finds no majority, because an operator has said so.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Forced {
-    /// Those that remove data.
+    /// Statements that remove data.
     pub removals: bool,
-    /// All others.
+    /// All other statements.
     pub changes: bool,
 }
 
@@ -36,6 +36,10 @@ pub(super) struct Statements {
     last: Option<(ProposalId, Option<Arc<Schema>>)>,
     /// The digest of the schema that was last compared with that delta.
     compared: Option<SchemaDigest>,
+    /// The time at which another node's proposal last came before this node's.
+    lost: Option<Mono>,
+    /// The end of the pause after a contested win. Without it some nodes would win again and again, and others never.
+    pauses_until: Mono,
 }
 
 /// The wait for a majority with this node's schema.
@@ -83,6 +87,15 @@ impl Statements {
         self.proposal.as_ref().is_some_and(|it| !it.judged.is_empty())
     }
 
+    /// Lets the other proposers go first, for as long as this node has tried to win.
+    fn pause_after_win(&mut self, now: Mono, asked: Mono, effects: &mut Vec<Effect>) {
+        if self.lost.is_some_and(|lost| now.since(lost) < limits::STATEMENT_TIMEOUT) {
+            let after = now.since(asked.max(self.pauses_until)).min(limits::WINNER_PAUSE_MAX);
+            self.pauses_until = now.after(after);
+            effects.push(Effect::Wake { after });
+        }
+    }
+
     pub fn begin_poll(&mut self, now: Mono) {
         self.poll.get_or_insert(Poll { began: now, heard: BTreeSet::new(), asked: None });
     }
@@ -101,7 +114,9 @@ impl Machine {
         }
         let lacking = self.lacking_delta(ring);
         let is_behind = lacking.is_some();
-        if self.waiting.iter().any(|it| self.awaits_majority(it, is_behind)) {
+        let is_paused = context.now < self.statements.pauses_until;
+        let may_ask = |it: &Waiting| !is_paused || matches!(it.change, Command::TakeMajority | Command::Agree);
+        if self.waiting.iter().any(|it| may_ask(it) && self.awaits_majority(it, is_behind)) {
             self.statements.begin_poll(context.now);
         } else if !is_behind {
             self.statements.poll = None;
@@ -119,9 +134,10 @@ impl Machine {
                 }
             }
             (Some(Ok(())), Some(delta)) => {
-                self.statements.proposal = Some(Proposal { delta: Schema::clone(&delta), ..Proposal::default() });
-                self.decided(context, Ok(()), effects);
+                let proposal = Proposal { delta: Schema::clone(&delta), ..Proposal::default() };
+                self.decided(context, proposal, Ok(()), effects);
             }
+            (Some(Ok(())), None) if is_paused => {}
             // A sole member has nobody to race with.
             (Some(Ok(())), None) if !ring.orders_schema_changes() || ring.nodes.len() == 1 => {
                 return self.waiting.pop_front();
@@ -232,16 +248,27 @@ impl Machine {
     }
 
     /// Handles the ring's answer to the proposal.
-    pub(super) fn decided(&mut self, context: &StepContext, outcome: Result<(), RingError>, effects: &mut Vec<Effect>) {
-        let Some(proposal) = self.statements.proposal.take() else { panic!("nothing was proposed") };
+    pub(super) fn decided(
+        &mut self,
+        context: &StepContext,
+        proposal: Proposal,
+        outcome: Result<(), RingError>,
+        effects: &mut Vec<Effect>,
+    ) {
         let Err(error) = outcome else {
+            if let Some((oldest, _)) = proposal.judged.first() {
+                self.statements.pause_after_win(context.now, oldest.asked, effects);
+            }
             self.store(Origin::Statements, self.joined(context.ring, proposal.delta.clone()));
             self.statements.proposal = Some(proposal);
             return;
         };
         for (waiting, _) in proposal.judged.into_iter().rev() {
             match error {
-                RingError::Contested => self.waiting.push_front(waiting),
+                RingError::Contested => {
+                    self.statements.lost = Some(context.now);
+                    self.waiting.push_front(waiting);
+                }
                 _ => self.refuse_unless_forced(waiting, &error, effects),
             }
         }
