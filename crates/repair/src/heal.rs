@@ -478,7 +478,9 @@ pub fn leave_to_transfer(node: &Node, earlier: &Ring) {
     let (Some(_), Incomplete::Tables(tables)) = (&ring.transfer, &*incomplete) else { return };
     let mut by_keyspace = BTreeMap::new();
     for table in tables.keys().filter_map(|id| schema.table(*id)) {
-        let unfetched = || owners::arriving(&ring, table, node.me).without(&owners::owned(earlier, table, node.me));
+        let unfetched = || {
+            owners::arriving(&ring, table, |owner| owner == node.me).without(&owners::owned(earlier, table, node.me))
+        };
         set_whole(node, table.id, by_keyspace.entry(&table.keyspace).or_insert_with(unfetched), false);
     }
 }

@@ -1,16 +1,9 @@
 //! Heals ranges that have lost most of their data by copying other owners' SSTables, in place of a comparison
 //! (`docs/mechanism/moving-sstables.md`).
 
-use crate::{
-    CompareError,
-    effect::Effect,
-    local::Local,
-    node::Node,
-    pull::{self, CopyOf, Sources},
-};
+use crate::{CompareError, copies::Checked, effect::Effect, local::Local, node::Node, pull::Sources};
 use futures::{Stream, StreamExt, future::try_join_all, stream};
 use kula_actor::Reply;
-use kula_fault::{Mutant, planted};
 use kula_schema::Table;
 use kula_storage::engine::{IncompleteReads, sstable::SstableMeta};
 use kula_streaming::sstables::{Control, Failure, Piece, SourcedRange, Writes, bytes_within, divide};
@@ -181,23 +174,13 @@ async fn heal_by(
     if !crate::scope::holds(node, scope, &piece.tokens()) {
         return Err(CompareError::OtherScope);
     }
-    Ok(if may_be_stale || is_doubted(node, scope, &piece, others).await { TokenSet::default() } else { piece.tokens() })
-}
-
-/// Whether the sealed data of the piece's first source cannot be shown to equal that of a second owner.
-async fn is_doubted(node: &Node, scope: Scope, piece: &Piece, others: &[NodeId]) -> bool {
-    if planted(Mutant::CopyNotCompared) {
-        return false;
+    if may_be_stale {
+        return Ok(TokenSet::default());
     }
-    if scope.seal.agreed().is_none() {
-        return false;
+    let mut checked = Checked::default();
+    if scope.seal.agreed().is_some() {
+        checked.add(node, &piece, (scope, &piece.tokens()), others, &|| true).await;
     }
-    for (source, tokens) in piece.read_alone() {
-        let copy = Some(CopyOf { source, is_transfer: false });
-        let pulled = pull::from_one_owner(node, (scope, &tokens), others, copy, &|| true).await;
-        if pulled.tokens != tokens || !pulled.short.is_empty() {
-            return true;
-        }
-    }
-    false
+    // The comparison with all owners judges a difference, and voids the seal after its last row.
+    Ok(if checked.is_partial || !checked.short.is_empty() { TokenSet::default() } else { piece.tokens() })
 }

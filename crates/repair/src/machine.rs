@@ -24,14 +24,14 @@ use futures::{
 use kula_handoff::HintCounts;
 use kula_placement::Ring;
 use kula_replica::{Restoring, SchemaState};
-use kula_schema::Schema;
+use kula_schema::{Schema, Table};
 use kula_storage::{
     RepairRequest, Steer, UnsealedRequest,
     engine::{Incomplete, Seals, TokenSet},
 };
 use kula_streaming::sstables::CompareCopy;
 use kula_transport::Inbound;
-use kula_types::{Mono, NodeId, TableId, Timestamp, span::millis};
+use kula_types::{Mono, NodeId, TableId, Timestamp, TokenSpan, span::millis};
 use kula_wire::{
     Verb,
     verbs::{
@@ -170,6 +170,8 @@ pub struct Machine {
     steer: Rc<Cell<Steer>>,
     /// The seals that the shards were last told.
     agreed_seals: Arc<Seals>,
+    /// The tokens whose seal was void at the last tick.
+    voids: BTreeMap<TableId, TokenSet>,
 }
 
 struct Wake<F>(F);
@@ -226,6 +228,7 @@ impl Machine {
             accepts_alone: init.accepts_alone && init.ring.nodes.len() == 1,
             steer: Rc::new(Cell::new(Steer::Resume)),
             agreed_seals: Arc::default(),
+            voids: BTreeMap::new(),
             node: Rc::new(Node::new(init)),
         }
     }
@@ -479,6 +482,7 @@ impl Machine {
         }
         self.tend_rounds(view);
         self.tell_seals(view.schema);
+        self.hurry_after_voids(view);
         comparison::tick(&self.node);
         let Node { unsealed_read_bytes, recent_read_bytes, other_read_bytes, .. } = &*self.node;
         let [unsealed_bytes, recent_bytes, other_bytes] =
@@ -488,14 +492,28 @@ impl Machine {
         }
     }
 
+    /// Brings the passes forward after a void, because owners may differ below that seal.
+    fn hurry_after_voids(&mut self, View { now, schema, .. }: View<'_>) {
+        let void_tokens = |table: &Table| {
+            let seals =
+                table.seals_over(TokenSpan::ALL).filter(|(_, it)| it.agreed().is_none() && it.given_up.is_some());
+            seals.map(|(tokens, _)| tokens).collect::<TokenSet>()
+        };
+        let voided = schema.tables().filter(|table| table.highest_seal().given_up.is_some());
+        let voids = BTreeMap::from_iter(voided.map(|table| (table.id, void_tokens(table))));
+        let is_new = |(table, tokens): (&TableId, &TokenSet)| {
+            !tokens.without(self.voids.get(table).unwrap_or(&TokenSet::default())).is_empty()
+        };
+        if voids.iter().any(is_new) {
+            self.schedule.hurry(now);
+        }
+        self.voids = voids;
+    }
+
     /// Lets merges keep sealed SSTables apart.
     fn tell_seals(&mut self, schema: &Schema) {
         let seals = seal::agreed_seals(schema);
         if seals != *self.agreed_seals {
-            // A seal is voided because owners may differ below it.
-            if self.agreed_seals.keys().any(|table| !seals.contains_key(table) && schema.table(*table).is_some()) {
-                self.schedule.hurry(self.node.now.get());
-            }
             self.agreed_seals = Arc::new(seals);
             for shard in 0..self.node.sharding.shards() {
                 let request = RepairRequest::Unsealed(UnsealedRequest::SetSeals(self.agreed_seals.clone()));

@@ -31,23 +31,16 @@ fn segments(ring: &Ring) -> impl Iterator<Item = TokenSpan> {
     segments.map(|segment| TokenSpan { first: Token(segment.after.0.wrapping_add(1)), last: segment.through })
 }
 
-/// The tokens of a table that the ring's transfer brings to this node, and that have yet to move.
-pub fn arriving(ring: &Ring, table: &Table, me: NodeId) -> TokenSet {
-    let Some(settings) = ring.settings(&table.keyspace) else { return TokenSet::default() };
+/// The tokens of a table that the ring's transfer has yet to bring to a new owner for which `is_meant` holds.
+pub fn arriving(ring: &Ring, table: &Table, is_meant: impl Fn(NodeId) -> bool) -> TokenSet {
+    let Some(settings) = ring.settings(&table.keyspace).filter(|_| ring.transfer.is_some()) else {
+        return TokenSet::default();
+    };
     let arrives = |tokens: &TokenSpan| {
         let sets = ring.owner_sets(settings, tokens.last);
-        ring.phase(tokens.last) != Phase::New && sets.after.contains(&me) && !sets.before.contains(&me)
+        ring.phase(tokens.last) != Phase::New && sets.after.iter().any(|it| is_meant(*it) && !sets.before.contains(it))
     };
     segments(ring).filter(arrives).collect()
-}
-
-/// Whether the ring's transfer has yet to bring any of these tokens of a table to a new owner.
-pub fn is_moving(ring: &Ring, table: &Table, tokens: &TokenSet) -> bool {
-    let Some(settings) = ring.settings(&table.keyspace).filter(|_| ring.transfer.is_some()) else { return false };
-    segments(ring).filter(|segment| tokens.overlaps(*segment)).any(|segment| {
-        let sets = ring.owner_sets(settings, segment.last);
-        ring.phase(segment.last) != Phase::New && sets.after.iter().any(|owner| !sets.before.contains(owner))
-    })
 }
 
 /// Remembers the tokens that one node shares with each other owner, because finding them walks the whole ring.

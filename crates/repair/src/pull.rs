@@ -71,10 +71,10 @@ impl Sources {
 
     /// The number of whole owners that must lack a sealed value before it counts as deleted. One is believed only where no second
     /// can be waited for: the range has no other, or a transfer needs this replica.
-    fn prove_delete(&self, enough: Enough, is_moving: bool) -> usize {
+    fn prove_delete(&self, enough: Enough, is_moving: impl FnOnce() -> bool) -> usize {
         match enough {
             Enough::Last => 1,
-            Enough::One if self.away.is_empty() || is_moving => 1,
+            Enough::One if self.away.is_empty() || is_moving() => 1,
             Enough::One | Enough::Quorum => self.need.min(2),
         }
     }
@@ -94,7 +94,10 @@ pub async fn from_owners(
         return (Pulled::default(), Some(obstacle));
     }
     let (mut all, mut nearby) = (Coverage::new(tokens, need), Coverage::new(tokens, near_need));
-    let is_moving = node.schema().table(scope.table).is_some_and(|it| owners::is_moving(&node.ring(), it, tokens));
+    let is_moving = || {
+        let arriving = node.schema().table(scope.table).map(|table| owners::arriving(&node.ring(), table, |_| true));
+        arriving.is_some_and(|arriving| !arriving.intersection(tokens).is_empty())
+    };
     let (mut whole, deletes_from) = (Pulled::default(), Some(sources.prove_delete(enough, is_moving)));
     for (at, peer) in others.iter().enumerate() {
         let asked = tokens.without(&whole.tokens);
@@ -191,7 +194,7 @@ fn has_sealed_data(node: &Node, scope: Scope, tokens: &TokenSet) -> bool {
     scope.seal.agreed().is_some() && tokens.spans().iter().all(is_same) && !is_damaged
 }
 
-/// Those of these tokens in which this node lacks only damaged blocks of sealed SSTables. Every whole owner has that data.
+/// The tokens in which this node lacks only damaged blocks of sealed SSTables. Every whole owner has that data.
 pub async fn lacking_only_sealed(node: &Node, scope: Scope, tokens: &TokenSet) -> TokenSet {
     let Some(sealed) = scope.seal.agreed() else { return TokenSet::default() };
     let (damaged, mut unsealed) = (node.damaged.borrow().clone(), Vec::new());

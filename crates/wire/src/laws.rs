@@ -603,6 +603,7 @@ fn the_bytes_of_repair() {
     golden(&mut out, "catch_up", &CatchUp { missed_ms_ago: 10 });
     golden(&mut out, "hash_unsealed_ranges", &Unsealed(HashRanges { scope, ranges: Vec::new(), are_roots: true }));
     let verb = HashRanges { scope, ranges: Vec::new(), are_roots: true };
+    golden(&mut out, "hash_copied_ranges", &crate::verbs::repair::OfCopy(verb.clone()));
     golden(&mut out, "hash_recent_ranges", &crate::verbs::repair::Recent { since: Some(horizon.date), verb });
     golden(
         &mut out,

@@ -169,7 +169,7 @@ fn an_incomplete_range_and_a_restore_hold_nothing_of_another_table() {
     assert!(cluster.schema.table(other).unwrap().seal.sealed > table(&cluster).highest_seal().opened);
 }
 
-fn begin_transfer(cluster: &mut Cluster, change: StagedChange) {
+pub fn begin_transfer(cluster: &mut Cluster, change: StagedChange) {
     change_ring(cluster, |ring| ring.with_staged(change).unwrap().begin_transfer(false).unwrap());
 }
 

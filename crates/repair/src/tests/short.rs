@@ -4,20 +4,22 @@ use super::{
     cluster::{Cluster, at, id, position, put},
     fill,
     healing::damage,
+    held::begin_transfer,
     value, wide,
 };
 use crate::machine::{Event, Note};
 use kula_lattice::{Join, Partition};
+use kula_placement::{RingNode, StagedChange};
 use kula_replica::{Restoring, Unfinished};
 use kula_storage::engine::Incomplete;
 use kula_streaming::sstables::{Copied, PieceRules};
-use kula_types::{Horizon, Key, Seal, Token};
+use kula_types::{Horizon, Key, Seal, TableRanges, Token, TokenSpan};
 use kula_wire::{
     Verb, decode, encode,
     verbs::sstables::{AskSizes, Sizes, TableSizes},
 };
 use proptest::{collection::vec, prelude::*};
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 /// Time for a healing, but not for a pass after it.
 const HEALING: Duration = Duration::from_secs(8);
@@ -65,6 +67,21 @@ fn a_sealed_value_that_one_source_lacks_is_kept_and_spread_and_one_that_both_lac
         assert_eq!(found_short(&cluster), [short]);
         cluster.run_for(PASSES);
         assert!((0..3).all(|member| (0..300).all(|key| has(&cluster, member, key) == (key < 200))), "{holders:?}");
+    }
+}
+
+#[test]
+fn a_further_void_is_followed_by_passes_as_soon_as_the_first() {
+    let mut cluster = Cluster::new(3, 3);
+    fill(&mut cluster, &[0, 1], 100);
+    seal(&mut cluster);
+    for (first, last) in [(Token::MIN, Token(-1)), (Token(0), Token::MAX)] {
+        let scope = [TableRanges { tables: vec![cluster.table], tokens: TokenSpan { first, last }.into() }];
+        let void =
+            cluster.schema.advance_ranges(&scope, Seal { given_up: Some(at(20)), ..Seal::default() }, None, at(20));
+        Arc::make_mut(&mut cluster.schema).join(void);
+        cluster.run_for(PASSES);
+        assert!((0..100).all(|key| has(&cluster, 2, key) == (cluster.key(key).token <= last)), "through {last:?}");
     }
 }
 
@@ -168,6 +185,15 @@ fn a_damaged_block_of_sealed_rows_waits_for_a_second_owner_before_it_deletes() {
     cluster.members[2].is_up = true;
     cluster.run_for(HEALING);
     assert!(is_whole(&cluster, 0));
+}
+
+#[test]
+fn a_damaged_block_of_sealed_rows_waits_for_no_second_owner_once_a_transfer_needs_it() {
+    let mut cluster = damaged_beside_an_absent_owner(2_000);
+    let node = RingNode { id: id(3), name: "n4".into(), address: "n4:7000".into(), ..cluster.ring.nodes[0].clone() };
+    begin_transfer(&mut cluster, StagedChange::Join { node });
+    cluster.run_for(PASSES);
+    assert!(is_whole(&cluster, 0), "{}", cluster.members[0].machine.incomplete().cause);
 }
 
 #[test]
