@@ -299,6 +299,12 @@ impl Coordinators {
         self.reaches_most(table, key, |owner| dc(*owner) == dc(self.me))
     }
 
+    /// Whether the table has replicas in this node's data centre.
+    pub fn has_local_replicas(&self, table: &Table) -> bool {
+        let ring = self.ring.peek();
+        ring.settings(&table.keyspace).zip(ring.node(self.me)).is_none_or(|(settings, me)| settings.rf_in(&me.dc) > 0)
+    }
+
     pub fn reaches(&self, node: NodeId) -> bool {
         node == self.me || self.peers.reaches(node)
     }

@@ -50,6 +50,7 @@ fn a_batch_over_the_keyspaces_of_two_data_centres_is_finished() {
     assert!(cql.query(&batch).is_err());
     cluster.kill(2);
     cql.options.consistency = Consistency::LocalOne;
+    assert!(cql.rows("SELECT k FROM a.t").unwrap().is_empty(), "a part was written before dc2 had the record");
     age_record(&cql);
 
     // A node searches the log soon after its start.

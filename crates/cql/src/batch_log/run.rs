@@ -52,6 +52,11 @@ pub trait Cluster {
         false
     }
 
+    /// Whether the table has replicas in the data centre in which `Durability::Quorum` is counted.
+    fn is_local(&self, _: &Table) -> bool {
+        true
+    }
+
     /// The date of the record that a quorum shows in a slot.
     fn read_slot(
         &self,
@@ -74,6 +79,8 @@ pub enum Durability {
     /// The level of the client's request.
     OfRequest,
     Quorum,
+    /// A quorum in each data centre, or `Quorum` if one of them is known to be away.
+    EachQuorum,
 }
 
 /// Errors of a batch that was not acknowledged.
@@ -111,7 +118,10 @@ pub async fn carry_out<C: Cluster>(
     }
     let batch = Batch { cluster, log, slot: slot.key(), date: slot.date(), writes, tries: 1 };
     let epochs = batch.epochs();
-    cluster.write(stored, Durability::Quorum, None).await.map_err(BatchError::Log)?;
+    // A backup of a table needs only the data centres with its replicas, and must find the record there.
+    let is_local = batch.writes.iter().all(|write| cluster.is_local(&write.table));
+    let durability = if is_local { Durability::Quorum } else { Durability::EachQuorum };
+    cluster.write(stored, durability, None).await.map_err(BatchError::Log)?;
     batch.write_changes(epochs, Durability::OfRequest).await.map_err(BatchError::Late)?;
     // Without a clear the batch is carried out once more, which changes nothing.
     let is_awaited = batch.writes.iter().any(|write| cluster.has_ended(&write.table));

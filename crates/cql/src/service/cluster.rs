@@ -308,6 +308,10 @@ impl batch_log::Cluster for Cluster<'_> {
         self.coordinators().schema().peek().is_dropped(table.id) && self.coordinators().ring().peek().archives_batches()
     }
 
+    fn is_local(&self, table: &Table) -> bool {
+        self.coordinators().has_local_replicas(table)
+    }
+
     /// A scan asks the replicas that the search has asked, so it finds a record that only one of them has.
     async fn read_slot(&self, log: &Arc<Table>, slot: &PartitionKey) -> Result<Option<Timestamp>, Failure> {
         let token = self.coordinators().ring().peek().token(slot);
@@ -330,10 +334,14 @@ impl batch_log::Cluster for Cluster<'_> {
             return Box::pin(self.replay(write, epoch)).await;
         }
         // Data centres that are cut off from each other go on, and so does a batch whose own level can be met.
-        match self.write_dated(write.clone(), Consistency::LocalQuorum, None, epoch).await {
-            Err(failure) if is_unavailable(&failure) => self.write_dated(write, self.level, None, epoch).await,
-            outcome => outcome,
+        let each = (durability == Durability::EachQuorum).then_some(Consistency::EachQuorum);
+        for level in each.into_iter().chain([Consistency::LocalQuorum]) {
+            match self.write_dated(write.clone(), level, None, epoch).await {
+                Err(failure) if is_unavailable(&failure) => {}
+                outcome => return outcome,
+            }
         }
+        self.write_dated(write, self.level, None, epoch).await
     }
 }
 
