@@ -58,16 +58,7 @@ impl World {
             }
             FaultKind::Slow { from, to, by } => self.net.way(from, to).slow = by,
             FaultKind::Flips { from, to, per_mille } => self.net.way(from, to).flips = per_mille,
-            FaultKind::Reset { one, other } => {
-                let mut later = Later::new();
-                let broken = self.net.reset(
-                    one,
-                    other,
-                    &mut Moment { now: self.now, random: &mut self.random, later: &mut later },
-                );
-                self.trace.add("connections reset", broken as u64);
-                self.net_later(later);
-            }
+            FaultKind::Reset { one, other } => self.reset_link(one, other),
             FaultKind::ClockJump { machine, by } => self.machines[machine].wall.jump(index, by),
             FaultKind::ClockDrift { machine, ppm } => self.machines[machine].wall.drift_ppm = ppm,
             FaultKind::ClockFreeze { machine } => self.machines[machine].wall.freeze(now),
@@ -188,6 +179,14 @@ impl World {
             _ => Survivors::Seeded(survivors),
         };
         self.lose_power(machine, survivors);
+    }
+
+    pub(crate) fn reset_link(&mut self, one: usize, other: usize) {
+        let mut later = Later::new();
+        let broken =
+            self.net.reset(one, other, &mut Moment { now: self.now, random: &mut self.random, later: &mut later });
+        self.trace.add("connections reset", broken as u64);
+        self.net_later(later);
     }
 
     fn resume(&mut self, machine: usize) {

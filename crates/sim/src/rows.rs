@@ -51,6 +51,10 @@ pub fn key(random: &mut Random) -> PartitionKey {
     PartitionKey::copy_from(format!("w{}", random.below(PARTITIONS)).as_bytes())
 }
 
+pub fn is_key(key: &PartitionKey) -> bool {
+    (0..PARTITIONS).any(|number| key.as_bytes() == format!("w{number}").as_bytes())
+}
+
 /// A mutation as a coordinator of rows would mint it: dated after the opened horizon, if there is one.
 pub fn mint(world: &World, table: TableId, operation: usize, seq: u64, random: &mut Random) -> Option<Mutation> {
     let key = key(random);

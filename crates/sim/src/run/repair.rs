@@ -82,11 +82,29 @@ impl Simulation {
     pub(super) fn await_equal_owners(&mut self) {
         if self.world.plan.has_repair() && !self.is_violated() {
             let keys = self.keys_in_the_end();
-            if !self.within(|world| !keys.iter().any(|key| differs(world, key))) && !self.is_violated() {
+            let are_equal = |world: &World| !keys.iter().any(|key| differs(world, key));
+            let are_equal =
+                self.within(are_equal) || (self.reset_links_after_row_writes(&keys) && self.within(are_equal));
+            if !are_equal && !self.is_violated() {
                 let key = keys.iter().find(|key| differs(&self.world, key));
                 self.world.oracle.violated(format!("owners stay different though nothing is wrong: {key:?}"));
             }
         }
+    }
+
+    /// `rows::write` passes over owners without a hint, which a real coordinator does only by dying. Its dates are old, so in a
+    /// range that an absent member holds, passes compare its rows only after the change of links that such a death brings.
+    /// Returns false if anything else differs, or if no member is absent.
+    fn reset_links_after_row_writes(&mut self, keys: &[KeyId]) -> bool {
+        let world = &self.world;
+        let is_member = |machine: usize| !world.machines[machine].is_outcast;
+        let is_held = world.running().any(|(machine, it)| is_member(machine) && has_absent_member(world, it));
+        if !is_held || !keys.iter().filter(|key| differs(world, key)).all(|key| crate::rows::is_key(&key.1)) {
+            return false;
+        }
+        let count = world.machines.len();
+        (0..count).for_each(|one| (0..one).for_each(|other| self.world.reset_link(one, other)));
+        true
     }
 
     /// As `until_so`, for a condition that is costly to look at.
@@ -100,6 +118,11 @@ impl Simulation {
         }
         true
     }
+}
+
+/// Whether the ring of this process names a member that does not run.
+fn has_absent_member(world: &World, process: &Process) -> bool {
+    process.ring.nodes.iter().any(|member| world.running().all(|(_, it)| it.node != member.id))
 }
 
 pub(super) fn not_whole(world: &World) -> Vec<usize> {
