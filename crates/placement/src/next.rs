@@ -1,4 +1,4 @@
-//! What waits for cluster format 8, which the last release cannot read. Each test is named for what it permits.
+//! The features that wait for cluster format 8, which the last release cannot read. Each test is named for what it permits.
 
 use crate::Ring;
 

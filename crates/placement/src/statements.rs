@@ -1,6 +1,6 @@
 //! The schema statements that the members have decided, from cluster format 8 on (ADR 0086).
 //!
-//! They are decided by the ring's Paxos, and so stored with the ring. They change no owner and make no new version, so plans,
+//! Statements are decided by the ring's Paxos, and so stored with the ring. They change no owner and make no new version, so plans,
 //! conditional writes and feeds do not notice them. Paxos counts *decrees* instead: the versions, and the decisions between them.
 
 use crate::{Ring, limits::PROPOSALS_KEPT};

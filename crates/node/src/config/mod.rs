@@ -155,7 +155,7 @@ impl TryFrom<String> for ServingLevel {
 #[serde(deny_unknown_fields, default)]
 pub struct JoinSection {
     pub seeds: Vec<String>,
-    /// None unless the operator has set it; a first ring then needs an answer from every seed.
+    /// The operator's size of the first ring. Without one, a first ring needs an answer from every seed.
     pub expect: Option<u32>,
     /// Whether this member takes new nodes into the ring by itself while the cluster holds no user data.
     pub auto_commit: bool,
