@@ -49,16 +49,21 @@ impl Operator {
 
     /// A sentence for each loss that the step from `ring` to `next` can bring to the users' keyspaces.
     pub(crate) async fn losses(&self, ring: &Ring, next: &Ring) -> Vec<String> {
+        // Members are asked, because gossip suspects all of them for a moment after this node has stalled.
+        let are_given_up = |silent: &BTreeSet<NodeId>| silent.iter().all(|node| next.is_lost(*node));
+        let silent = self.absent_members(ring, limits::PRESENCE_TIMEOUT, are_given_up).await;
+        let answering = ring.nodes.iter().map(|it| it.id).filter(|it| !silent.contains(it) && !ring.is_lost(*it));
+        let answering = BTreeSet::from_iter(answering);
         let (schema, deadline) = (self.parts().schema.load(), self.clock().mono().after(limits::HAS_DATA_TIMEOUT));
         let used =
             BTreeSet::from_iter(schema.tables().filter(|table| !table.is_internal()).map(|table| &table.keyspace));
-        let (absent, mut losses) = (absent(ring, next, |node| self.is_up(node)), Vec::new());
+        let (absent, mut losses) = (absent(ring, next, |node| answering.contains(&node)), Vec::new());
         for keyspace in used {
             let (fewer, hidden) = (fewer_copies(ring, next, keyspace), sloppy_quorum(ring, keyspace, &absent));
             if fewer.is_none() && hidden.is_none() {
                 continue;
             }
-            let has_data = self.may_have_data(ring, keyspace, deadline).await;
+            let has_data = self.may_have_data(ring, keyspace, answering.clone(), deadline).await;
             losses.extend(fewer.filter(|_| has_data));
             // Every cluster has the built-in keyspace, which would otherwise stand in the way of replacing any dead rack.
             losses.extend(hidden.filter(|_| has_data || keyspace.as_str() != kula_ring::BUILT_IN));
@@ -67,9 +72,14 @@ impl Operator {
     }
 
     /// False only if, for each table of the keyspace, a node of every quorum of its owners has answered that it is empty.
-    async fn may_have_data(&self, ring: &Ring, keyspace: &Name, deadline: Mono) -> bool {
+    async fn may_have_data(
+        &self,
+        ring: &Ring,
+        keyspace: &Name,
+        mut answering: BTreeSet<NodeId>,
+        deadline: Mono,
+    ) -> bool {
         let (parts, schema) = (self.parts(), self.parts().schema.load());
-        let mut answering = BTreeSet::from_iter(ring.nodes.iter().map(|node| node.id).filter(|node| self.is_up(*node)));
         for table in schema.tables().filter(|table| table.keyspace == *keyspace).map(|table| table.id) {
             let (others, ask) =
                 (Vec::from_iter(answering.iter().copied().filter(|it| *it != parts.me)), AskNewest { table });

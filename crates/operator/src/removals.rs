@@ -118,7 +118,7 @@ impl Operator {
 
     /// The members that have not answered when the wait ends, which is early if they are few enough. A link takes seconds to
     /// notice a network partition.
-    async fn absent_members(
+    pub(crate) async fn absent_members(
         &self,
         ring: &Ring,
         timeout: Duration,
