@@ -304,6 +304,9 @@ fn check_restore(source: &str, ring: &Ring, states: &States) -> Result<(), Backu
     let begun = states.values().filter_map(|state| state.restore.as_ref());
     match begun.min_by_key(|restore| restore.is_done) {
         Some(restore) if !restore.is_done && restore.backup == source => Ok(()),
+        Some(restore) if restore.is_done && restore.backup == source => Err(BackupError::refused(format!(
+            "a restore needs a new cluster, and this one was already restored from {source}, so nothing is left to do"
+        ))),
         Some(restore) => {
             let state = if restore.is_done { "was already restored" } else { crate::words::PARTLY_RESTORED };
             Err(BackupError::refused(format!(

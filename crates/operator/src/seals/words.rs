@@ -145,9 +145,7 @@ impl Seals {
                 "; it only keeps their records, which are replayed within minutes; if replicas of their rows are down, start those"
                     .into()
             }
-            Cause::Step(Blocker::Incomplete) => {
-                "; `kula scrub` names them, and with `--accept-loss` gives them up".into()
-            }
+            Cause::Step(Blocker::Incomplete) => "; they heal by themselves unless the status says what they wait for".into(),
             Cause::Step(Blocker::Hints { .. }) => "; see `kula hints`".into(),
             Cause::Step(Blocker::ComparisonFailed { .. }) => "; `kula repair` says why".into(),
             Cause::Moving => "; see `kula plan show`".into(),
