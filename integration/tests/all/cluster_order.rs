@@ -3,7 +3,7 @@
 use crate::{
     cluster::{Cluster, Sandboxes, arguments, name, wait_for},
     cluster_cql_schema::{CLIENT, at_once, read, replicate},
-    cluster_grows::{commit, newcomer, plan, waits},
+    cluster_grows::{newcomer, plan, post, post_until_it_fits, waits},
     harness::{HANG, binary},
     restore_table::{kula, script},
     tls::{fails_with, succeeds},
@@ -149,7 +149,9 @@ fn one_of_three_creations_takes_effect_while_a_node_joins_and_leaves() {
     let (_fourth, mut made) = (newcomer(&spare, 4, &sandboxes), 0);
     wait_for("n4 to wait", HANG, || waits(first, "n4"));
     for change in ["join", "leave"] {
-        commit(first, &[json!({ "change": change, "node": "n4" })]);
+        post(first, "/v1/plan", &json!({ "change": change, "node": "n4" }));
+        // The keyspace of the batch log is created in the background, which makes a version of the ring.
+        post_until_it_fits(first, "/v1/plan/commit", || json!({ "version": plan(first)["version"] }));
         wait_for("the transfer", HANG, || {
             let refusals = Mutex::new(Vec::new());
             at_once(&sandboxes, |cql, number| {

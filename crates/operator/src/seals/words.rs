@@ -145,7 +145,7 @@ impl Seals {
                 "; it only keeps their records, which are replayed within minutes; if replicas of their rows are down, start those"
                     .into()
             }
-            Cause::Step(Blocker::Incomplete) => "; they heal by themselves unless the status says what they wait for".into(),
+            Cause::Step(Blocker::Incomplete) => "; they heal from whole replicas, and `kula scrub` names those that cannot".into(),
             Cause::Step(Blocker::Hints { .. }) => "; see `kula hints`".into(),
             Cause::Step(Blocker::ComparisonFailed { .. }) => "; `kula repair` says why".into(),
             Cause::Moving => "; see `kula plan show`".into(),
