@@ -172,7 +172,8 @@ def hundred_elements(n: int) -> list[str]:
     return [f"UPDATE {{t}} SET m = m + {{{elements}}} WHERE {ROW}"]
 
 
-# The pairs of the short form: a large collection, a counter with many entries, and an `IN`. Each has the requests of a turn.
+# The pairs of the short form: a large collection, a counter with many entries, and an `IN`.
+# The number is that of the requests in a turn.
 SHORT = [
     ("hundreds of elements", "write a column", Beside(1, hundred_elements), 12),
     ("additions to an item", "add to an item", replace(CART.besides["additions to an item"], small=42), 12),
