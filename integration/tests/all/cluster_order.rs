@@ -143,14 +143,13 @@ fn of_conflicting_statements_at_three_nodes_exactly_one_takes_effect() {
 #[test]
 fn one_of_three_creations_takes_effect_while_a_node_joins_and_leaves() {
     let sandboxes = Sandboxes::new("order_members", 3);
-    let cluster = Cluster::start(&sandboxes);
+    let cluster = Cluster::start_with(&sandboxes, &["--set", "join.auto_commit=false"]);
     replicate(&sandboxes.cql(1, CLIENT), "CREATE", 3);
     let (first, spare) = (cluster.node(1), sandboxes.home.member(&name(4), &sandboxes.home.address_of(4)));
     let (_fourth, mut made) = (newcomer(&spare, 4, &sandboxes), 0);
     wait_for("n4 to wait", HANG, || waits(first, "n4"));
     for change in ["join", "leave"] {
         post(first, "/v1/plan", &json!({ "change": change, "node": "n4" }));
-        // The keyspace of the batch log is created in the background, which makes a version of the ring.
         post_until_it_fits(first, "/v1/plan/commit", || json!({ "version": plan(first)["version"] }));
         wait_for("the transfer", HANG, || {
             let refusals = Mutex::new(Vec::new());

@@ -4,7 +4,7 @@ use crate::{
     backup::{backup, store_in},
     cluster::{Cluster, Sandboxes, arguments, name, wait_for},
     cluster_grows::{commit, wait_moved, waits},
-    cluster_sstables::{damage_largest, fill_disk, moves, shard_files, sstable_bytes, write_bulk},
+    cluster_sstables::{damage_largest, fill_disk, moves, shard_files, sstable_bytes, write_bulk_of},
     faults::SmallDisk,
     harness::{Client, HANG, Node, Sandbox, skip},
     load::{NOTHING, assert_all_there},
@@ -34,7 +34,8 @@ const SETTINGS: &[&str] = &[
 
 fn write_sealed(cluster: &Cluster<'_>) -> Rows {
     cluster.node(1).make_table("t", "lww", "lww");
-    let rows = write_bulk(cluster.node(1));
+    // Restores and transfers run at a low priority, and get little CPU beside the other tests.
+    let rows = write_bulk_of(cluster.node(1), 2_000);
     for _ in 0..3 {
         let sealed = || cluster.node(1).get("/v1/tombstone/t/lww/bulk-0").json()["sealed_until"].clone();
         let before = sealed();

@@ -27,10 +27,14 @@ pub const SETTINGS: &[&str] = &["--set", "streaming.sstables_from=4096", "--set"
 
 /// Writes 3.6 MB into `t.lww`, and deletes a third of the keys in later SSTables.
 pub fn write_bulk(client: &Client) -> BTreeMap<String, String> {
+    write_bulk_of(client, 40_000)
+}
+
+pub fn write_bulk_of(client: &Client, value_bytes: usize) -> BTreeMap<String, String> {
     let (mut random, mut all) = (StdRng::seed_from_u64(1), BTreeMap::new());
     for (method, step) in [("PUT", 1), ("DELETE", 3)] {
         for key in (0..90).step_by(step).map(|number| format!("t/lww/bulk-{number}")) {
-            let letters = (0..if step == 1 { 40_000 } else { 0 }).map(|_| random.random_range('a'..='z'));
+            let letters = (0..if step == 1 { value_bytes } else { 0 }).map(|_| random.random_range('a'..='z'));
             let value = String::from_iter(letters);
             let answer = client.ask(method, &format!("/kv/{key}"), &[("Kula-Consistency", "all")], value.as_bytes());
             assert_eq!(answer.status, 204, "{}", answer.text());
