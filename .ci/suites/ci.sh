@@ -125,7 +125,7 @@ suite ageing beside binary "the ageing run"
 suite_ageing() { integration/ageing/run "$binary"; }
 
 # A node under Valgrind misses its deadlines in the lane `idle`.
-suite cliffs beside "binary programs" "requests beside large rows and partitions, by counts of instructions"
+suite cliffs main "binary programs" "requests beside large rows and partitions, by counts of instructions"
 suite_cliffs() { bench/cliffs "$binary" --short --address 127.83.0.1; }
 
 suite manual idle programs "the manual as a site, with each link and anchor"
