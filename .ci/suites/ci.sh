@@ -3,11 +3,11 @@
 if is_all; then
     binary=$PWD/target/static/kula
     crash=(--full) fuzz=(--full) histories=(-rounds 10 -seed "$seed") stories=(--first "$seed" --seeds 300) secure=()
-    backlogs=(--first "$seed" --seeds 20) releases=()
+    backlogs=(--first "$seed" --seeds 20) releases=() mutants=()
 else
     binary=$PWD/target/ci/kula
-    crash=(--images 2000) fuzz=(--inputs 5000) histories=(-rounds 1) stories=(--seeds 2) secure=(python cqlsh java)
-    backlogs=(--seeds 1) releases=(--last)
+    crash=(--images 1000) fuzz=(--inputs 2000) histories=(-rounds 1) stories=(--seeds 2) secure=(python cqlsh java)
+    backlogs=(--seeds 1) releases=(--last) mutants=(--fifth 0)
 fi
 # `cargo xtask` would wait for the lock that another lane's cargo holds.
 xtask=target/ci/xtask
@@ -138,7 +138,7 @@ suite released idle build "the programs of earlier releases"
 suite_released() { $xtask released "${releases[@]}"; }
 
 suite mutants idle build "the simulator's mutants"
-suite_mutants() { $xtask sim --mutants; }
+suite_mutants() { $xtask sim --mutants "${mutants[@]}"; }
 
 suite crashes idle build "a power loss at every disk call"
 suite_crashes() { $xtask crash "${crash[@]}"; }

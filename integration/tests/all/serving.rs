@@ -43,8 +43,15 @@ fn a_replacement_fails_the_probe_of_kubernetes_until_it_has_its_data() {
     let sandboxes = Sandboxes::new("probe_replacement", 3);
     let mut cluster = Cluster::start(&sandboxes);
     let probes = |cluster: &Cluster<'_>| [1, 2, 3].map(|node| cluster.node(node).get("/healthz/replica").status);
-    for key in 0..240 {
-        let put = || cluster.node(1).put(&format!("/kv/kv/default/{key}"), &"v".repeat(250_000));
+    // The transfer takes half a minute at the lowest rate. The values do not compress, which a debug build would be slow to undo.
+    let mut state = 1_u64;
+    let mut letter = || {
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        char::from(b'!' + u8::try_from((state >> 33) % 90).unwrap())
+    };
+    for key in 0..1_000 {
+        let value = String::from_iter((0..30_000).map(|_| letter()));
+        let put = || cluster.node(1).put(&format!("/kv/kv/default/{key}"), &value);
         // A busy machine may shed some of so many large writes.
         wait_for("a write", HANG, || put().status == 204);
     }

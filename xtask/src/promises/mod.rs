@@ -80,18 +80,18 @@ pub fn check(root: &Path, sources: &[Source], faults: &mut Vec<Fault>) -> anyhow
     faults.extend(wrong);
     let page = sources.iter().find(|source| source.name == PAGE).map_or("", |source| source.text.as_str());
     disagreements(&list()?, &marks, page, faults);
-    let deferred = tidy::read(&root.join(deferred::FILE))?;
+    let deferred = deferred::read(root, &deferred::FILES)?;
     faults.extend(left_to_ci(&list()?, &marks, &Deferred::parse(&deferred)));
     Ok(())
 }
 
-/// The promises whose tests are all on the list of those that are left to CI.
+/// The promises whose tests are all left to a higher level.
 fn left_to_ci(list: &List, marks: &[Mark], deferred: &Deferred<'_>) -> Vec<Fault> {
     let runs = |promise: &&Promise| {
         marks.iter().any(|mark| mark.number == promise.number && !mark.is_mutant && !deferred.has_function(&mark.name))
     };
     let fault = |promise: &Promise| Fault {
-        file: deferred::FILE.into(),
+        file: deferred::FILES[0].into(),
         line: 0,
         what: format!("lists every test of {}; keep one", promise.number),
     };

@@ -1,6 +1,14 @@
-//! The slow tests that `deploy/test` leaves to CI, as `xtask/ci-only.txt` lists them. Pure.
+//! The slow tests that a level of checking leaves to a higher one.
 
-pub const FILE: &str = "xtask/ci-only.txt";
+use std::path::Path;
+
+/// The tests that CI adds to `deploy/test`, and those that `deploy/test --all` adds to CI.
+pub const FILES: [&str; 2] = ["xtask/ci-only.txt", "xtask/all-only.txt"];
+
+/// The text of these lists, one after the other.
+pub fn read(root: &Path, files: &[&str]) -> anyhow::Result<String> {
+    files.iter().map(|file| Ok(crate::tidy::read(&root.join(file))? + "\n")).collect()
+}
 
 /// Pairs of a suite and the full name of one of its tests.
 pub struct Deferred<'a>(Vec<(&'a str, &'a str)>);

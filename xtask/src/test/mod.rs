@@ -25,14 +25,14 @@ const PROCESSES: &str = "kula-processes";
 const LONGEST: [&str; 6] = [PROCESSES, "sim-runs", "coordinator-lib", "cql-lib", "sim-actors-seeds", "repair-lib"];
 /// The packages whose documentation has examples. CI asks rustdoc about all, which takes half a second for each.
 const WITH_EXAMPLES: [&str; 3] = ["--package=kula-client", "--package=kula-cql-protocol", "--package=kula-sim-actors"];
-/// Real-process tests that run at once.
-const PROCESS_THREADS: &str = "6";
+/// Real-process tests that run at once. They keep two cores busy, and more would only make their nodes miss deadlines.
+const PROCESS_THREADS: &str = "4";
 
 /// A test binary, or all documentation tests.
 struct Suite {
     name: String,
     command: Command,
-    /// Number of its tests that are left to CI.
+    /// Number of its tests that are left to a higher level.
     deferred: usize,
 }
 
@@ -47,8 +47,8 @@ pub fn run(root: &Path) -> anyhow::Result<()> {
         command.arg("--workspace");
     } else {
         command.args(WITH_EXAMPLES);
-        defer(&mut suites, &Deferred::parse(&tidy::read(&root.join(deferred::FILE))?))?;
     }
+    defer(&mut suites, &Deferred::parse(&deferred::read(root, &deferred::FILES[level as usize..])?))?;
     suites.push(Suite { name: "documentation".into(), command, deferred: 0 });
 
     let (queue, logs) = (Mutex::new(suites.into_iter()), long::target(root).join("test-logs"));
@@ -69,7 +69,7 @@ pub fn run(root: &Path) -> anyhow::Result<()> {
 
 fn defer(suites: &mut [Suite], deferred: &Deferred<'_>) -> anyhow::Result<()> {
     for name in deferred.suites() {
-        ensure!(suites.iter().any(|suite| suite.name == name), "{}: there is no suite {name:?}", deferred::FILE);
+        ensure!(suites.iter().any(|suite| suite.name == name), "a list of slow tests names the unknown suite {name:?}");
     }
     for suite in suites {
         let tests = deferred.of_suite(&suite.name);
@@ -99,7 +99,9 @@ impl Suite {
         let target = &message["target"];
         let part = if target["kind"][0] == "test" { &target["name"] } else { &target["kind"][0] };
         let name = format!("{}-{}", package.file_name()?.display(), part.as_str()?);
-        let mut command = Command::new(executable);
+        // Nodes have deadlines in real time, so the other suites get only the CPU that they leave.
+        let mut command = Command::new("nice");
+        command.args(["-n", if name == PROCESSES { "0" } else { "19" }, executable]);
         command.current_dir(package).env("CARGO_MANIFEST_DIR", package);
         if name == PROCESSES {
             command.args(["--test-threads", PROCESS_THREADS]);

@@ -1,6 +1,6 @@
 //! The results of test binaries, read from their output, and the summary of all of them. Pure.
 
-use super::deferred::FILE;
+use super::deferred::FILES;
 use std::{cmp::Reverse, collections::BTreeSet, fmt, time::Duration};
 
 /// Number of suites that the summary names as the slowest.
@@ -46,7 +46,11 @@ impl Outcome {
     /// Fails the suite unless it has left out `listed` tests, so that a renamed test does not stay on the list.
     pub fn deferring(mut self, listed: usize) -> Outcome {
         if self.failed.is_empty() && self.deferred != listed {
-            self.failed.push(format!("{FILE} lists {listed} of its tests, and only {} of them exist", self.deferred));
+            self.failed.push(format!(
+                "{} list {listed} of its tests, and only {} of them exist",
+                FILES.join(" and "),
+                self.deferred
+            ));
         }
         self
     }
@@ -86,7 +90,7 @@ impl fmt::Display for Summary {
         match sum(|outcome| outcome.deferred) {
             0 => Ok(()),
             deferred => {
-                write!(f, "; {deferred} slow tests are left to CI ({FILE}), and `cargo test --workspace` runs them too")
+                write!(f, "; {deferred} slow tests are left to a higher level ({})", FILES.join(", "))
             }
         }
     }
@@ -125,9 +129,7 @@ mod tests {
         let printed = "test result: ok. 4 passed; 0 failed; 0 ignored; 0 measured; 12 filtered out; finished in 1s\n";
         let summary =
             |listed| Summary(vec![Outcome::read("x".into(), printed, true, Duration::ZERO).deferring(listed)]);
-        assert!(
-            summary(12).has_passed() && summary(12).to_string().contains("0 skipped; 12 slow tests are left to CI")
-        );
-        assert!(!summary(13).has_passed() && summary(13).to_string().contains("lists 13 of its tests, and only 12"));
+        assert!(summary(12).has_passed() && summary(12).to_string().contains("0 skipped; 12 slow tests are left to a"));
+        assert!(!summary(13).has_passed() && summary(13).to_string().contains("list 13 of its tests, and only 12"));
     }
 }

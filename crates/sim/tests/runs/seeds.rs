@@ -231,3 +231,10 @@ fn every_run_of_the_corpus_passes() {
         kula_sim::corpus::failures(include_str!("../../corpus/seeds.txt"), env!("CARGO_BIN_EXE_kula-sim"), false);
     assert!(failures.is_empty(), "{}", failures.concat());
 }
+
+#[test]
+fn every_long_run_of_the_corpus_passes() {
+    let failures =
+        kula_sim::corpus::failures(include_str!("../../corpus/long.txt"), env!("CARGO_BIN_EXE_kula-sim"), false);
+    assert!(failures.is_empty(), "{}", failures.concat());
+}
