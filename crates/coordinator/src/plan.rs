@@ -252,6 +252,7 @@ impl Plan {
         let rf = u32::try_from(nodes.len()).unwrap_or(u32::MAX);
         let owners: Vec<Owner> = nodes.into_iter().map(|(node, is_reached)| Owner::new(node, is_reached)).collect();
         Ok(Plan {
+            read_repair: read_repair_of(&table, settings),
             table,
             key,
             token,
@@ -261,7 +262,6 @@ impl Plan {
             need: level.need,
             level,
             rf,
-            read_repair: settings.read_repair,
             hinted_handoff: settings.hinted_handoff,
             owners,
             counts_losses,
@@ -639,6 +639,11 @@ impl Owner {
             repaired: self.repaired,
         }
     }
+}
+
+/// The keyspace's setting, unless the table has `read_repair = 'NONE'`.
+pub(crate) fn read_repair_of(table: &Table, settings: &kula_placement::KeyspaceSettings) -> ReadRepair {
+    if table.options.has_read_repair() { settings.read_repair } else { ReadRepair::Off }
 }
 
 /// Refuses the level `any` for reads: its only copy may be one that reads do not find.

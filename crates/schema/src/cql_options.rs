@@ -30,6 +30,8 @@ const fn option(name: &'static str, ty: OptionType, default: Option<&'static str
 
 /// Tables that never got this option purge as soon as the seal allows. `CREATE TABLE` sets Cassandra's default.
 pub const GRACE: CqlOption = option("gc_grace_seconds", OptionType::Int, Some("0"));
+/// With `'NONE'` no read repairs a replica, so none gets a part of a write to a partition.
+pub(crate) const READ_REPAIR: CqlOption = option("read_repair", OptionType::Text, Some("'BLOCKING'"));
 /// Kula's own option: `'server'` makes a table ignore the timestamps that drivers send with their requests.
 pub const TIMESTAMPS: CqlOption = option("timestamps", OptionType::Text, Some("'client'"));
 /// Kula's own option: the requests to the table that are recorded, as an `Audit`.
@@ -65,7 +67,7 @@ pub const CQL_OPTIONS: [CqlOption; 19] = {
         option("memtable", Text, None),
         option("memtable_flush_period_in_ms", Int, Some("0")),
         option("min_index_interval", Int, Some("128")),
-        option("read_repair", Text, Some("'BLOCKING'")),
+        READ_REPAIR,
         option("read_repair_chance", Double, Some("0.0")),
         option("speculative_retry", Text, Some("'99p'")),
     ]

@@ -193,6 +193,10 @@ impl OptionRegisters {
         self.cql(&TIMESTAMPS) == Some("'server'")
     }
 
+    pub fn has_read_repair(&self) -> bool {
+        self.cql(&crate::cql_options::READ_REPAIR) != Some("'NONE'")
+    }
+
     pub fn audit(&self) -> Audit {
         self.cql.get(AUDIT.name).and_then(|latest| Audit::of_literal(&latest.value).ok()).unwrap_or_default()
     }

@@ -32,7 +32,7 @@ fn costly_reads_and_options_without_effect_warn() {
         ("SELECT * FROM kv.t WHERE k = 2 BYPASS CACHE USING TIMEOUT 20s", "BYPASS CACHE has no effect"),
         ("UPDATE kv.t USING TTL 5 AND TIMEOUT 2h SET v = 1 WHERE k = 2 AND c = 1", "limit of 60 s"),
         ("ALTER TABLE kv.t WITH cdc = true", ""),
-        ("ALTER TABLE kv.t WITH read_repair = 'NONE'", "read_repair has no effect"),
+        ("ALTER TABLE kv.t WITH read_repair = 'NONE'", ""),
         ("ALTER TABLE kv.t WITH tombstone_gc = {'mode': 'repair'}", "tombstone_gc has no effect"),
         ("ALTER TABLE kv.t WITH compaction = {'class': 'LeveledCompactionStrategy', 'enabled': false}", "enabled"),
         ("ALTER TABLE kv.t WITH cdc = false AND speculative_retry = '99p' AND crc_check_chance = 1.0", ""),

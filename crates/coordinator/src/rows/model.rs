@@ -50,13 +50,15 @@ struct World {
     rolls: u64,
     /// The columns that reads of one partition ask for.
     columns: Option<Columns>,
+    scan_level: Consistency,
 }
 
 impl World {
     fn new(repair: ReadRepair, seed: u64) -> Self {
         let replicas = (0..3).map(|_| Double::default()).collect();
         let coordinator = |actor| Coordinator::new(1, actor, 0, ring(1, 3, 3, repair));
-        World { writer: coordinator(1), coordinator: coordinator(2), replicas, rolls: seed, columns: None }
+        let scan_level = Consistency::Quorum;
+        World { writer: coordinator(1), coordinator: coordinator(2), replicas, rolls: seed, columns: None, scan_level }
     }
 
     fn roll(&mut self, below: usize) -> usize {
@@ -118,7 +120,7 @@ impl World {
             bytes_max: 1 << 20,
             has_statics: true,
             tombstones: Default::default(),
-            consistency: Consistency::Quorum,
+            consistency: self.scan_level,
             deadline: self.coordinator.now.after(DEADLINE),
             reply: Reply::ignored(),
         };
@@ -245,6 +247,29 @@ proptest! {
             prop_assert_eq!(found.remove(&key(&name)).unwrap_or_default(), wanted, "{}", name);
         }
         prop_assert_eq!(found.len(), 0);
+    }
+
+    #[test]
+    fn a_scan_at_all_repairs_the_rows_of_every_page(
+        writes in prop::collection::vec((0u8..2, prop::collection::vec(change(), 1..5)), 0..12),
+        rows_max in 1usize..6,
+        seed in any::<u64>(),
+    ) {
+        let mut world = World { scan_level: Consistency::All, ..World::new(ReadRepair::Blocking, seed) };
+        let name = |key: u8| format!("key-{key}");
+        writes.into_iter().for_each(|(key, changes)| drop(world.write(&name(key), changes)));
+        let mut from = Some(ScanPosition::From(Token::MIN));
+        for _ in 0..400 {
+            let Some(begin) = from.clone() else { break };
+            // A page at ALL fails if one answer is lost.
+            from = world.page_of_table(begin, rows_max).map_or(from, |page| page.next);
+        }
+        prop_assert_eq!(from, None);
+        let now = Timestamp::from_micros(world.coordinator.wall).unwrap();
+        for (name, replica) in (0..2).map(name).flat_map(|name| world.replicas.iter().map(move |it| (name.clone(), it))) {
+            let held = replica.partitions.get(&(wide_table().id, key(&name))).cloned().unwrap_or_default();
+            prop_assert_eq!(held.view(now, None).rows, world.truth(&name).view(now, None).rows, "{}", name);
+        }
     }
 }
 

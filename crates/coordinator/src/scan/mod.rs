@@ -37,7 +37,7 @@ use crate::{
     level::LevelRule,
     limits,
     messages::{Counted, IndexSearch, KeysScan, RowsAnswer, RowsScan, ScanPosition},
-    plan::{Plan, check_read, passes},
+    plan::{Plan, check_read, passes, read_repair_of},
     read::{EntryRead, Found, Narrowing, Purpose, Reading, RowsOptions},
     rows::RowsReading,
     seal_mutant::SealMutant,
@@ -65,7 +65,7 @@ pub(crate) struct Scanning {
     consistency: Consistency,
     /// Last token of the range.
     through: Token,
-    /// Whether the scan repairs owners that differ: it asks all of them, and the keyspace has read repair on.
+    /// Whether the scan repairs owners that differ: it asks all of them, and the table has read repair.
     repairs: bool,
     /// The time at which values are visible or have expired, the same for all entries.
     visible_at: Timestamp,
@@ -148,7 +148,7 @@ impl Scanning {
             search;
         query.now = turn.view.ring.forgets_history().then_some(turn.view.wall);
         let listing = Listing::Candidates(Candidates::new(reply, query, count_max));
-        let mut scanning = Scanning::new(listing, (table, after, through), consistency, times, turn.view.wall);
+        let mut scanning = Scanning::new(listing, (table, after, through), consistency, times, turn.view);
         scanning.cancellation = cancellation;
         match check_read(consistency) {
             Ok(()) => scanning.begin_anew(turn),
@@ -175,7 +175,7 @@ impl Scanning {
             listing.refuse(turn, times, CoordinatorError::KeyLength { bytes, max: KEY_BYTES_MAX });
             return None;
         }
-        let mut scanning = Scanning::new(listing, (table, reached, through), consistency, times, turn.view.wall);
+        let mut scanning = Scanning::new(listing, (table, reached, through), consistency, times, turn.view);
         (scanning.is_of_own_copy, scanning.cancellation) = (is_of_own_copy, cancellation);
         match (check_read(consistency), within) {
             (Err(error), _) => scanning.fail(turn, error),
@@ -190,8 +190,13 @@ impl Scanning {
         (table, reached, through): (Arc<Table>, DecoratedKey, Token),
         consistency: Consistency,
         times: Times,
-        visible_at: Timestamp,
+        view: &View<'_>,
     ) -> Box<Scanning> {
+        let has_repair = |settings| read_repair_of(&table, settings) != ReadRepair::Off;
+        // The reads of a search's candidates do the repairs.
+        let repairs = consistency == Consistency::All
+            && !matches!(listing, Listing::Candidates(_))
+            && view.ring.settings(&table.keyspace).is_some_and(has_repair);
         let is_of_vectors = matches!(&listing, Listing::Candidates(it) if it.is_ranked() && !it.is_of_view());
         let hedge_after = if is_of_vectors { limits::RANKED_HEDGE_AFTER } else { limits::SCAN_HEDGE_AFTER };
         Box::new(Scanning {
@@ -200,8 +205,8 @@ impl Scanning {
             table,
             consistency,
             through,
-            repairs: false,
-            visible_at,
+            repairs,
+            visible_at: view.wall,
             is_of_own_copy: false,
             cover: Cover::new(Arc::default(), reached.clone(), through, hedge_after),
             seals: Vec::new(),
@@ -258,9 +263,6 @@ impl Scanning {
             Err(error) => return self.fail(turn, error),
         }
         self.cover.avoid(|node| node != turn.view.me && turn.speeds.stalls(turn.view.now, node));
-        // The reads of a search's candidates do the repairs.
-        self.repairs =
-            !self.is_search() && self.consistency == Consistency::All && settings.read_repair != ReadRepair::Off;
         if let Some(table) = turn.view.schema.table(self.table.id).filter(|_| turn.view.ring.forgets_history()) {
             self.note_seals(table.sealed_digest());
         }
