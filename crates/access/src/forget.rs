@@ -85,7 +85,7 @@ impl Roles {
     fn is_of_use(&self, grant: &Grant, role: &Role, schema: &Schema) -> bool {
         let id = grant.id.to_be_bytes();
         self.id_of(&grant.resource, schema) == Some(grant.id)
-            || (grant.id == 0 && crate::roles::is_of_traces(&grant.resource))
+            || (grant.id == 0 && crate::roles::is_created_on_use(&grant.resource))
             || match grant.resource {
                 Resource::Keyspace(_) | Resource::AllTables(_) => {
                     schema.keyspaces().any(|(_, keyspace)| keyspace.id.0 == id)

@@ -90,11 +90,11 @@ impl Roles {
             Resource::Everything | Resource::AllKeyspaces | Resource::AllRoles => Some(0),
             Resource::Keyspace(keyspace) | Resource::AllTables(keyspace) => {
                 let found = schema.keyspace(keyspace).map(|found| u128::from_be_bytes(found.id.0));
-                found.or(is_of_traces(resource).then_some(0))
+                found.or(is_created_on_use(resource).then_some(0))
             }
             Resource::Table { keyspace, table } => {
                 let found = schema.resolve(keyspace, table).ok().map(|found| u128::from_be_bytes(found.id.0));
-                found.or(is_of_traces(resource).then_some(0))
+                found.or(is_created_on_use(resource).then_some(0))
             }
             Resource::Role(role) => {
                 let entry = self.by_name.get(role.as_str()).filter(|entry| entry.role.is_some())?;
@@ -104,13 +104,14 @@ impl Roles {
     }
 }
 
-/// The first traced request creates the tables of traces, and needs a grant on them. So they take grants before they have an id.
-pub(crate) fn is_of_traces(resource: &Resource) -> bool {
+/// Whether a node creates this at its first use, as the first traced request does. Such a resource takes grants before it has an id.
+pub(crate) fn is_created_on_use(resource: &Resource) -> bool {
     matches!(
         resource.borrowed(),
-        Resource::Keyspace("system_traces")
-            | Resource::AllTables("system_traces")
+        Resource::Keyspace("system_traces" | "system_distributed")
+            | Resource::AllTables("system_traces" | "system_distributed")
             | Resource::Table { keyspace: "system_traces", table: "sessions" | "events" }
+            | Resource::Table { keyspace: "system_distributed", table: "batches" | "type_fields" }
     )
 }
 
@@ -134,13 +135,13 @@ impl Role {
 }
 
 impl Grant {
-    /// Whether this is the same grant as `present`, from before a `TRUNCATE` of its table or before the first trace.
+    /// Whether this is the same grant as `present`, from before a `TRUNCATE` of its table or before its creation.
     pub(crate) fn precedes(&self, present: &Grant, schema: &Schema) -> bool {
         let id_now =
             || schema.current(kula_types::TableId(self.id.to_be_bytes())).map(|table| u128::from_be_bytes(table.id.0));
         (&self.resource, self.permission) == (&present.resource, present.permission)
             && self.id != present.id
-            && ((self.id == 0 && is_of_traces(&self.resource))
+            && ((self.id == 0 && is_created_on_use(&self.resource))
                 || (matches!(self.resource, Resource::Table { .. }) && id_now() == Some(present.id)))
     }
 }

@@ -6,6 +6,7 @@ use crate::{
     system::{AUTH, TRACES, VIEWS, system_tables},
 };
 use kula_access::{AccessError, Change, Permission, Principal, Privilege, Resource, Rights, RoleName, RoleOptions};
+use kula_schema::BATCH_LOG_KEYSPACE;
 
 /// The superuser that every Cassandra begins with.
 const DEFAULT_SUPERUSER: &str = "cassandra";
@@ -128,5 +129,8 @@ fn system_keyspace(resource: &Resource) -> Option<&'static str> {
         Resource::Table { keyspace, table: name } => table.keyspace == keyspace && table.name == name,
         _ => false,
     };
+    if resource.borrowed() == (Resource::Table { keyspace: BATCH_LOG_KEYSPACE, table: "view_build_status" }) {
+        return Some(BATCH_LOG_KEYSPACE);
+    }
     system_tables().iter().find(is_named).map(|table| table.keyspace).filter(|keyspace| *keyspace != TRACES)
 }
