@@ -222,7 +222,6 @@ ACCEPTED = [
     taken("renames that reuse a name", INVALID, "Undefined column name|already exists", "^ALTER TABLE .* RENAME "),
     taken("dropping a column that no view of its table has", INVALID, "Cannot drop column .* with materialized views"),
     taken("`gc_grace_seconds = 0` on a view or its table", INVALID, "materialized view.* (of|to) 0, since this value"),
-    taken("the default TTL, except for counters", INVALID, "Cannot set default_time_to_live on a table with counters"),
     Listed("gets a warning where Cassandra refuses it", (None,), (CONFIG, SYNTAX, INVALID), holds=warns_of_refusal),
     taken("a password that is changed twice", OVERLOADED, "can only be changed every"),
     taken("`ACCESS TO ALL DATACENTERS`", INVALID, "not supported by AllowAllNetworkAuthorizer", "TO ALL DATA"),

@@ -36,7 +36,7 @@ struct Used {
 }
 
 /// One admitted request, which is in flight until this is dropped. Empty for a role without limits.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Permit(Option<Arc<Usage>>);
 
 impl Limit {
@@ -86,9 +86,14 @@ impl Principal {
         self.limits[limit as usize]
     }
 
+    /// Whether any limit can refuse a request.
+    pub fn is_limited(&self) -> bool {
+        self.limits[..Limit::REFUSING].iter().any(|max| *max > 0)
+    }
+
     /// Counts a request, unless the role has reached a limit. A refused request is not counted.
     pub fn admit(&self, now: Mono) -> Result<Permit, AccessError> {
-        if self.limits[..Limit::REFUSING].iter().all(|max| *max == 0) {
+        if !self.is_limited() {
             return Ok(Permit(None));
         }
         let mut used = self.usage.lock();

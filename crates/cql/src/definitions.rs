@@ -238,7 +238,7 @@ impl Table {
             }
             _ => Source::Typed(stored.clone()),
         };
-        let ttl = Some(stored.options.default_time_to_live()).filter(|seconds| *seconds > 0 && !stored.has_entries());
+        let ttl = Some(default_ttl_seconds(stored)).filter(|seconds| *seconds > 0);
         let default_ttl = ttl.map(|seconds| Duration::from_secs(seconds.into()));
         let table = Table::new((keyspace, name), source, columns, stored.clustering_columns(), default_ttl);
         let position = |column| match column {
@@ -264,6 +264,11 @@ impl Table {
         });
         Table { indexes: indexes.collect(), masks: masks.collect(), ..table }
     }
+}
+
+/// The `default_time_to_live` in force. A counter table from before format 8 may have stored another one.
+pub(crate) fn default_ttl_seconds(table: &kula_schema::Table) -> u32 {
+    if table.has_entries() { 0 } else { table.options.default_time_to_live() }
 }
 
 /// Whether a view's rows or their order tell something about a masked column that the table's own order does not.

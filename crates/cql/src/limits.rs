@@ -21,11 +21,14 @@ pub const TTL_SECONDS_MAX: i32 = 20 * 365 * 24 * 60 * 60;
 /// change, so this wait is a little longer.
 pub const SCHEMA_CHANGE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(12);
 
-/// Bytes of values after which a page of a `SELECT` ends. A driver's usual 5,000 rows fit if they have 1.6 KB each.
+/// Bytes of values after which a short page of a `SELECT` ends. The usual 5,000 rows fit if they have 1.6 KB each.
 pub const PAGE_BYTES: usize = 8 << 20;
-/// Bytes of a result that cannot end early: one that is not paged, or is sorted across partitions. Also the bound of a page
-/// with its last row. A larger result is refused.
-pub const RESULT_BYTES_MAX: usize = 64 << 20;
+/// Bytes of the rows of one page, above which it is refused: the protocol's bound, less room for the columns' names.
+pub const RESULT_BYTES_MAX: usize = crate::protocol::limits::RESPONSE_BYTES_MAX - (1 << 20);
+/// Part (1/4) of `node.memory` that one page may take. It is in memory twice while its buffer grows.
+pub const RESULT_MEMORY_SHARE: usize = 4;
+/// Bytes of the lists that one statement reads before it changes them.
+pub const LISTS_BYTES_MAX: usize = 64 << 20;
 /// Rows and bytes that a `SELECT` asks the coordinator for at once. They are in memory beside the page.
 pub const READ_ROWS_MAX: usize = 10_000;
 pub const READ_BYTES_MAX: usize = 4 << 20;

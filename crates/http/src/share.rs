@@ -83,6 +83,10 @@ impl Share {
         self.batch_answer_bytes
     }
 
+    pub fn memory(&self) -> &ClientMemory {
+        &self.memory
+    }
+
     /// Takes the memory of a large response, which holds it until it is sent.
     pub fn answer(&self, bytes: usize) -> Result<Grant, Overload> {
         self.memory.answers.take(bytes)

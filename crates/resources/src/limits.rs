@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// Largest message that counts in no account. The number of such messages is bounded by the mailboxes that they wait in.
+/// Largest message that needs no room of its own. Mailboxes bound the number of such messages, and ports count each open request.
 pub const UNCOUNTED_BYTES: usize = 4 << 10;
 /// Largest message that counts as small. Larger ones are refused first.
 pub const SMALL_BYTES: usize = 64 << 10;

@@ -76,13 +76,17 @@ pub async fn serve(caller: &Caller<'_>, mut frames: Frames) -> End {
     checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut idle_for, mut ending) = (Duration::ZERO, None);
     let mut window = limits::WINDOW_MIN;
+    let (memory, mut task_bytes) = (caller.slot.share().memory(), 0);
+    let mut open_requests = memory.count_request(0);
     loop {
+        open_requests.set(serving.len() * task_bytes + serving_bytes);
         if let Some(end) = ending.filter(|_| serving.is_empty() && !output.is_pending) {
             write_frame::<Goodbye>(Kind::OneWay, 0, 0, Bytes::new(), &mut output.bytes);
             frames.part(&output.bytes).await;
             return end;
         }
         let has_room = serving.len() < window && serving_bytes < limits::IN_FLIGHT_BYTES_MAX && output.has_room();
+        let has_room = has_room && (serving.is_empty() || !memory.is_short());
         tokio::select! {
             biased;
             Some(finished) = serving.next() => {
@@ -96,7 +100,9 @@ pub async fn serve(caller: &Caller<'_>, mut frames: Frames) -> End {
                 Ok(received) => {
                     idle_for = Duration::ZERO;
                     serving_bytes += received.body_bytes;
-                    serving.push(request::serve(caller, received));
+                    let task = request::serve(caller, received);
+                    task_bytes = size_of_val(&task);
+                    serving.push(task);
                 }
                 // Requests that still wait for their turn are not begun for a client that has gone.
                 Err(End::Closed) => return End::Closed,

@@ -9,7 +9,7 @@ use crate::{
     tls::{Secure, fails_with, succeeds},
 };
 use kula_cql::{
-    client::{Blocking, ClientError, Options},
+    client::{Blocking, ClientError, Config, Options},
     protocol::{Consistency, ErrorKind, Version},
 };
 
@@ -35,7 +35,7 @@ fn fill(session: &Blocking, rows: usize) {
 fn each_guardrail_warns_or_refuses_by_its_name_and_lets_its_neighbour_pass() {
     let sandbox = Sandbox::new("guardrails_each");
     let node = Node::start(&sandbox, &[]);
-    let session = cql(&node);
+    let session = Blocking::connect_as_driver(&format!("{}:9042", sandbox.address), Config::default()).unwrap();
     script(&session, SHOP);
     let (read, write) = ("SELECT * FROM shop.t WHERE k = 1 LIMIT 1", "UPDATE shop.t SET v = 1 WHERE k = 1 AND c = 1");
     let set = |cells: &str, rest: &str| format!("UPDATE shop.t SET {cells} WHERE k = 2 AND c = 1 {rest}");
@@ -45,12 +45,15 @@ fn each_guardrail_warns_or_refuses_by_its_name_and_lets_its_neighbour_pass() {
     let switch = |name: &str| [format!("{name}_warned=true"), format!("{name}_enabled=false")];
     let (few, many) = (set("s = {1, 2}", ""), set("s = {1, 2, 3}", ""));
     #[rustfmt::skip]
-    let cases: [([String; 2], String, String); 15] = [
+    let cases: [([String; 2], String, String); 18] = [
         (switch("allow_filtering"), "SELECT * FROM shop.t WHERE v = 1 ALLOW FILTERING".into(), "SELECT * FROM system.local WHERE rack = 'r' ALLOW FILTERING".into()),
         (switch("drop_truncate_table"), "TRUNCATE shop.t".into(), "DROP KEYSPACE IF EXISTS other".into()),
         (switch("drop_keyspace"), "DROP KEYSPACE IF EXISTS other".into(), "DROP TABLE IF EXISTS shop.other".into()),
         (thresholds("partition_keys_in_select", "2"), "SELECT * FROM shop.t WHERE k IN (1, 2, 3)".into(), "SELECT * FROM shop.t WHERE k IN (1, 2) AND c IN (1, 2, 3)".into()),
         (thresholds("in_select_cartesian_product", "2"), "SELECT * FROM shop.t WHERE k = 1 AND c IN (1, 2, 3)".into(), "SELECT * FROM shop.t WHERE k IN (1, 2) AND c IN (1, 2)".into()),
+        (thresholds("in_select_cartesian_product", "2"), "DELETE FROM shop.t WHERE k IN (1, 2, 3)".into(), "DELETE FROM shop.t WHERE k IN (8, 9) AND c IN (1, 2)".into()),
+        (thresholds("in_select_cartesian_product", "2"), "UPDATE shop.t SET v = 1 WHERE k = 1 AND c IN (1, 2, 3)".into(), write.into()),
+        (thresholds("in_select_cartesian_product", "2"), format!("BEGIN BATCH {write}; DELETE FROM shop.t WHERE k = 1 AND c IN (1, 2, 3) APPLY BATCH"), format!("BEGIN BATCH {write}; {write}; {write} APPLY BATCH")),
         (thresholds("page_size", "49"), "SELECT * FROM shop.t".into(), "SELECT * FROM shop.t WHERE k IN (1, 2) ORDER BY c LIMIT 50".into()),
         (thresholds("items_per_collection", "2"), many.clone(), few.clone()),
         (thresholds("items_per_collection", "2"), format!("BEGIN BATCH {write}; {many} APPLY BATCH"), set("b = 0xffffffff", "")),
@@ -80,6 +83,15 @@ fn each_guardrail_warns_or_refuses_by_its_name_and_lets_its_neighbour_pass() {
             succeeds(&mut kula(&node, &format!("config unset {name}")));
         }
     }
+    fill(&session, 500);
+    succeeds(&mut kula(&node, "config set guardrails.page_size_fail_threshold=100"));
+    assert!(succeeds(&mut kula(&node, "export - -t shop.t")).lines().count() >= 500);
+    assert!(cql(&node).rows("SELECT k FROM shop.t").unwrap().len() >= 500);
+    assert!(session.rows("SELECT k FROM shop.t").is_err());
+    cql(&node).rows("SELECT * FROM shop.t WHERE k IN (1, 2) ORDER BY c LIMIT 200").unwrap();
+    succeeds(&mut kula(&node, "config set guardrails.page_size_fail_threshold=-1"));
+    assert!(session.rows("SELECT k FROM shop.t").is_ok());
+    fails_with(&mut kula(&node, "config set guardrails.page_size_fail_threshold=-2"), &["-1"]);
     fails_with(&mut kula(&node, "config set guardrails.read_consistency_levels_warned=most"), &["LOCAL_QUORUM"]);
     assert!(succeeds(&mut kula(&node, "config set changes.total=16 --yes")).contains("only 16 bytes"));
 }

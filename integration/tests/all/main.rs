@@ -30,6 +30,7 @@ mod cluster_losses;
 mod cluster_lost;
 mod cluster_minority;
 mod cluster_order;
+mod cluster_read_repair;
 mod cluster_refusals;
 mod cluster_repair;
 mod cluster_replaces;

@@ -130,7 +130,10 @@ fn a_blocked_partition_refuses_every_request_by_key_and_no_other() {
         });
     }
     assert_eq!(session.rows("SELECT k FROM shop.small").unwrap(), [["7"]]);
-    assert_eq!(session.rows("SELECT k, v FROM shop.t").unwrap(), [["7", "0"]]);
+    for (tokens, is_blocked) in [(">=", true), ("<=", true), ("=", true), (">", false), ("<", false)] {
+        let scanned = session.rows(&format!("SELECT k FROM shop.t WHERE token(k) {tokens} {seven}"));
+        assert_eq!(scanned.is_err_and(|error| error.to_string().contains("K0353")), is_blocked, "{tokens}");
+    }
     for answer in [node.get("/kv/web/carts/ann"), node.put("/kv/web/carts/ann", "empty")] {
         assert_eq!(answer.problem(), (403, "K0353".into()));
     }
@@ -138,6 +141,7 @@ fn a_blocked_partition_refuses_every_request_by_key_and_no_other() {
     assert!(load_of(&node, "web.carts")["refused_per_second"].as_f64() > Some(0.0));
 
     succeeds(&mut kula(&node, "config unset guardrails.partition_denylist"));
+    assert_eq!(session.rows("SELECT k, v FROM shop.t").unwrap(), [["7", "0"]]);
     assert_eq!(node.get("/kv/web/carts/ann").text(), "full");
     for first in (0..25_000).step_by(500) {
         let inserts =

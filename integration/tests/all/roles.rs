@@ -50,6 +50,14 @@ pub fn cql(cluster: &Secure, login: Option<(&str, &str)>, version: Version) -> R
     Blocking::connect_with(&address, Config { version, timeout: HANG }, &credentials)
 }
 
+/// A connection to node 1, as one of Cassandra's drivers makes it.
+fn driver(cluster: &Secure, user: &str, password: &str) -> Result<Blocking, ClientError> {
+    let login = Login { user: user.into(), password: password.into() };
+    let credentials = Credentials::load(Some(&cluster.certs()), Some(login)).unwrap();
+    let config = Config { version: Version::V4, timeout: HANG };
+    Blocking::connect_named(&format!("{}:9042", cluster.0.address_of(1)), config, &credentials, "a driver")
+}
+
 #[track_caller]
 fn refused<T>(outcome: Result<T, ClientError>, kind: ErrorKind, words: &str) {
     let Err(error) = outcome else { panic!("not refused: {words}") };
@@ -110,6 +118,8 @@ fn a_revocation_holds_at_every_node_also_at_one_that_was_down_or_is_cut_off() {
     // The lease of 20 s has no setting. A slow machine only asks later.
     std::thread::sleep(Duration::from_secs(21).saturating_sub(cut.elapsed()));
     fails_with(&mut as_ann(&cluster, 1, &new, "get k -c one"), &["K0352"]);
+    // A driver that got this refusal for its password would give the node up for good.
+    refused(driver(&cluster, "ann", &new), ErrorKind::Bootstrapping, "K0352");
     succeeds(&mut cluster.kula("get k -c one"));
     succeeds(&mut cluster.local("cluster start n2"));
     wait_for("n1 to serve", HANG, || run(&mut as_ann(&cluster, 1, &new, "get k -c one")).0 == Some(0));
@@ -433,6 +443,8 @@ fn a_team_keeps_its_hash_its_script_and_its_client_without_tls() {
         "GRANT 'data team' TO 'müller/2'",
         "GRANT SELECT ON ALL TABLES IN KEYSPACE shop TO 'data team'",
         "GRANT SELECT ON KEYSPACE system_traces TO 'data team'",
+        "GRANT SELECT ON TABLE system_distributed.view_build_status TO 'data team'",
+        "GRANT SELECT ON KEYSPACE system_distributed TO 'data team'",
         "GRANT EXECUTE ON ALL FUNCTIONS TO 'data team'",
         "CREATE TABLE shop.later (k int PRIMARY KEY)",
     ] {
@@ -532,4 +544,28 @@ fn a_permission_on_all_tables_covers_the_types_of_their_keyspace_and_no_others()
         refused(ann.query(&statement.replace('?', "kv")), ErrorKind::Unauthorized, "K0152");
     }
     refused(ann.query("DROP KEYSPACE shop"), ErrorKind::Unauthorized, "K0152");
+}
+
+#[test]
+fn a_role_at_its_limit_connects_and_prepares_and_only_its_statements_are_refused() {
+    let cluster = Secure::up("roles_limited", 1);
+    set_password(&cluster, "create ann --requests-per-second 1 --in-flight 1", &password("ann"));
+    succeeds(&mut cluster.kula("grant SELECT on kv to ann"));
+    refused(driver(&cluster, "ann", "wrong"), ErrorKind::BadCredentials, "K0151");
+    let (busy, read) = (driver(&cluster, "ann", &password("ann")).unwrap(), "SELECT * FROM kv.default");
+    let exhaust =
+        || wait_for("the limit", HANG, || busy.query(read).is_err_and(|it| it.kind() == Some(&ErrorKind::Overloaded)));
+    exhaust();
+    let new = driver(&cluster, "ann", &password("ann")).unwrap();
+    for text in
+        ["SELECT * FROM system.local", "SELECT * FROM system.peers", "SELECT * FROM system_schema.tables", "USE kv"]
+    {
+        exhaust();
+        new.query(text).unwrap();
+        let prepared = new.prepare(text).unwrap();
+        new.execute(&prepared, &[]).unwrap();
+    }
+    new.prepare(read).unwrap();
+    let like_a_driver = "SELECT * FROM kv.default WHERE key = 'use system.local'";
+    wait_for("the limit", HANG, || new.query(like_a_driver).is_err());
 }

@@ -29,7 +29,9 @@ impl Blocking {
         Self::connect_named(address, config, &Credentials::default(), "a driver")
     }
 
-    fn connect_named(
+    /// As `connect_with`, under the given name of a driver.
+    #[doc(hidden)]
+    pub fn connect_named(
         address: &str,
         config: Config,
         credentials: &Credentials,

@@ -17,6 +17,8 @@ pub enum Disconnect {
     Crowded,
     #[error("its start was refused")]
     Refused,
+    #[error("its password cannot be checked now: {0}")]
+    LoginUnchecked(String),
     #[error("the client did not start within the time for it")]
     StartupLate,
     #[error("the client took too long for a message")]
@@ -41,7 +43,7 @@ impl Disconnect {
             Disconnect::Broken(_) => "broken",
             Disconnect::Garbage(_) => "garbage",
             Disconnect::Handshake(_) => "handshake",
-            Disconnect::Crowded | Disconnect::Refused => "refused",
+            Disconnect::Crowded | Disconnect::Refused | Disconnect::LoginUnchecked(_) => "refused",
             Disconnect::StartupLate => "startup_late",
             Disconnect::MessageLate => "message_late",
             Disconnect::Deaf => "deaf",
@@ -62,6 +64,7 @@ impl Disconnect {
             Disconnect::Garbage(error) => matches!(error, FramingError::Version { .. }),
             Disconnect::Crowded
             | Disconnect::Refused
+            | Disconnect::LoginUnchecked(_)
             | Disconnect::StartupLate
             | Disconnect::MessageLate
             | Disconnect::Deaf

@@ -32,8 +32,14 @@ pub const STOP_REFUSALS_WAIT_MAX: Duration = Duration::from_millis(500);
 pub const SMALL_BYTES: usize = kula_resources::limits::SMALL_BYTES;
 /// Encoded bytes that wait for the socket. Past them nothing more is encoded, and nothing more is read.
 pub const OUTPUT_BYTES: usize = 256 << 10;
+/// Memory of a request beside its own bytes while it waits for its turn: its task, its plan's state and its reply.
+pub const OPEN_REQUEST_BYTES: usize = 9 << 10;
 /// Bytes of one read.
 pub const READ_BYTES: usize = 16 << 10;
+/// Bytes of one read while memory is short. The client's further requests wait in the socket.
+pub const SHORT_READ_BYTES: usize = 512;
+/// Interval at which a connection with a long request looks whether memory is still short. Thousands may do so at once.
+pub const SHORT_LOOK_EVERY: Duration = Duration::from_millis(500);
 /// Reads of one connection before others of its thread run.
 pub const READS_PER_POLL: usize = 8;
 /// Events that wait for a client. One more cuts it off: after a gap in the events, a driver must look at everything

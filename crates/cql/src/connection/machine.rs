@@ -146,6 +146,14 @@ impl Machine {
         Reaction::Start(Framing::agreed(version, compression))
     }
 
+    /// Whether the connection must end without this answer. Drivers take any error in answer to their password for a refusal of
+    /// it, and the Python driver then never tries the node again. After the end of a connection they do.
+    pub fn withholds(&self, response: &Response) -> bool {
+        matches!(self.state, State::LoggingIn { is_checking: true })
+            && matches!(&response.message, Message::Error(error) if error.kind != ErrorKind::BadCredentials)
+            && !self.session.is_of_kula()
+    }
+
     /// Takes note of an answer before it is sent.
     pub fn answered(&mut self, response: &Response) {
         if matches!(self.state, State::LoggingIn { .. }) {
@@ -223,6 +231,25 @@ mod tests {
         }
         assert_eq!(is_served(&mut machine), (true, true));
         assert!(!is_checked(&mut machine), "a connection keeps its role");
+    }
+
+    #[test]
+    fn a_driver_gets_no_error_for_its_password_but_its_refusal() {
+        for (name, is_driver) in [("DataStax Python Driver", true), (crate::client::DRIVER_NAME, false)] {
+            let mut machine = Machine::new(Session::new("10.0.0.1:1".parse().unwrap()));
+            let withheld = |machine: &Machine| {
+                let kinds =
+                    [ErrorKind::BadCredentials, ErrorKind::Overloaded, ErrorKind::Bootstrapping, ErrorKind::Server];
+                kinds.map(|kind| machine.withholds(&Response::error(kind, "no")))
+            };
+            hear(&mut machine, Request::Startup(vec![("DRIVER_NAME".into(), name.into())]));
+            assert_eq!(withheld(&machine), [false; 4]);
+            machine.ask_for_password();
+            hear(&mut machine, Request::AuthResponse(None));
+            assert_eq!(withheld(&machine), [false, is_driver, is_driver, is_driver]);
+            machine.answered(&Message::AuthSuccess.into());
+            assert_eq!(withheld(&machine), [false; 4]);
+        }
     }
 
     #[test]

@@ -1,6 +1,9 @@
 //! Answers and events on their way from any thread to the task of a connection, in the order in which they came.
 
-use super::{limits::EVENTS_WAITING_MAX, share::Share};
+use super::{
+    limits::{EVENTS_WAITING_MAX, OPEN_REQUEST_BYTES},
+    share::Share,
+};
 use crate::protocol::{ErrorKind, Event, EventKinds, Message, QueryResult, Response};
 use futures::task::AtomicWaker;
 use kula_actor::Lost;
@@ -74,7 +77,8 @@ impl Outbox {
         self.task.register(task);
     }
 
-    pub fn answer(&self, stream: i16, answer: Result<Response, Lost>) {
+    /// The memory of a small request stays with its answer, unless that is large enough for memory of its own.
+    pub fn answer(&self, stream: i16, answer: Result<Response, Lost>, of_request: Option<kula_resources::Grant>) {
         let mut response = answer.unwrap_or_else(|lost| Response::error(ErrorKind::Server, lost.to_string()));
         let permit = self.share.take_for_answer(bytes(&response)).unwrap_or_else(|full| {
             let text = format!(
@@ -83,6 +87,7 @@ impl Outbox {
             response = crate::coded::error(ErrorKind::Overloaded, text, &kula_operator::codes::OVERLOADED).into();
             None
         });
+        let permit = permit.or(of_request.filter(|grant| grant.bytes() <= 2 * OPEN_REQUEST_BYTES));
         self.queue().waiting.push_back(Outgoing { stream: Some(stream), response, permit });
         self.task.wake();
     }

@@ -72,6 +72,11 @@ pub struct Session {
 }
 
 impl Session {
+    /// Whether the client is Kula's own, and no driver of Cassandra.
+    pub(crate) fn is_of_kula(&self) -> bool {
+        self.options.get("DRIVER_NAME").is_some_and(|name| name == crate::client::DRIVER_NAME)
+    }
+
     /// Before the first message. An error that comes earlier travels in the latest version.
     pub(super) fn new(client: SocketAddr) -> Self {
         Session {

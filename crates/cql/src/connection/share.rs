@@ -1,6 +1,6 @@
 //! The memory that the messages of one client may take, over all its connections.
 
-use super::limits::SMALL_BYTES;
+use super::limits::{OPEN_REQUEST_BYTES, SMALL_BYTES};
 use kula_resources::{ClientMemory, Grant, Size, limits::UNCOUNTED_BYTES};
 use kula_types::Overload;
 
@@ -18,30 +18,22 @@ impl Share {
     }
 
     /// Memory for a request that has arrived. One that was waited for `held` some, and has grown if it was compressed.
-    pub fn take_for_request(&self, bytes: usize, held: Option<Grant>) -> Result<Option<Grant>, Overload> {
-        let mut grant = match held {
-            Some(grant) if bytes <= grant.bytes() => return Ok(Some(grant)),
-            Some(grant) => grant,
-            None if bytes <= UNCOUNTED_BYTES => return Ok(None),
-            None if Size::of(bytes) == Size::Small || bytes > 2 * SMALL_BYTES => {
-                return self.0.requests.take(bytes).map(Some);
-            }
+    pub fn take_for_request(&self, bytes: usize, held: Option<Grant>) -> Result<Grant, Overload> {
+        match held {
+            Some(grant) if bytes <= grant.bytes() => Ok(grant),
+            Some(mut grant) => grant.grow(bytes - grant.bytes()).map(|()| grant),
+            None if bytes > 2 * SMALL_BYTES => self.0.requests.take(bytes),
             // A request that came in a single segment could not wait, so it counts among the small ones, which slow their client.
             None => {
-                self.0.requests.check(Size::Small, bytes, 0)?;
-                let mut grant = self.0.requests.empty_grant(Size::Small);
-                grant.set(bytes);
-                return Ok(Some(grant));
+                if bytes > UNCOUNTED_BYTES {
+                    self.0.requests.check(Size::Small, bytes, 0)?;
+                }
+                Ok(self.0.count_request(bytes + OPEN_REQUEST_BYTES))
             }
-        };
-        grant.grow(bytes - grant.bytes()).map(|()| Some(grant))
+        }
     }
 
-    /// Whether the client's small messages have less room left than they hold, so that it must be slowed before it is refused.
     pub fn is_short(&self) -> bool {
-        [&self.0.requests, &self.0.answers].into_iter().any(|account| {
-            let held = account.held_by(Size::Small);
-            held > 0 && !account.has_room(Size::Small, held)
-        })
+        self.0.is_short()
     }
 }

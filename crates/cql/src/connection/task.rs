@@ -142,11 +142,11 @@ impl ConnectionTask {
         if self.outbox.is_closed() {
             return Err(Disconnect::Operator);
         }
-        self.is_short = self.slot.share().is_short();
         if !self.may_read() {
             self.times.forgive_wait();
         }
         self.write(cx)?;
+        self.is_short = self.slot.share().is_short();
         self.read(cx)?;
         self.bid_farewell();
         let was_paused = !self.may_read();
@@ -197,7 +197,9 @@ impl ConnectionTask {
             return pin!(self.socket.read_buf(&mut room)).poll(cx);
         }
         let mut space = [MaybeUninit::uninit(); limits::READ_BYTES];
-        let mut read = ReadBuf::uninit(&mut space);
+        let is_short = self.is_short && self.decoder.awaited_bytes() <= limits::SHORT_READ_BYTES;
+        let mut read =
+            ReadBuf::uninit(&mut space[..if is_short { limits::SHORT_READ_BYTES } else { limits::READ_BYTES }]);
         ready!(Pin::new(&mut self.socket).poll_read(cx, &mut read))?;
         if is_kept {
             self.decoder.extend(read.filled());
@@ -291,7 +293,7 @@ impl ConnectionTask {
                     unreachable!("logins follow STARTUP")
                 };
                 self.serving += 1;
-                let reply = Reply::new(move |answer| outbox.answer(stream, answer));
+                let reply = Reply::new(move |answer| outbox.answer(stream, answer, None));
                 handler.log_in(token.expose().clone(), self.machine.session(), reply);
             }
             Reaction::Serve(_) if let Some(farewell) = &mut self.farewell => {
@@ -346,7 +348,10 @@ impl ConnectionTask {
             Full::All { max } => format!("this node has {max} connections, and takes no more; connect to another node"),
         };
         let code = &kula_operator::codes::TOO_MANY_CONNECTIONS;
-        self.respond(stream, &crate::coded::error(ErrorKind::Overloaded, text, code).into());
+        let response = crate::coded::error(ErrorKind::Overloaded, text, code).into();
+        if !self.machine.withholds(&response) {
+            self.respond(stream, &response);
+        }
         self.part(Disconnect::Crowded);
     }
 
@@ -363,14 +368,11 @@ impl ConnectionTask {
                 return self.respond(stream, &error.into());
             }
         };
-        self.is_short |= memory.is_some() && self.slot.share().is_short();
+        self.is_short |= self.slot.share().is_short();
         let Some(handler) = &mut self.handler else { unreachable!("statements are served after STARTUP") };
         self.serving += 1;
         let outbox = self.outbox.clone();
-        let reply = Reply::new(move |answer| {
-            drop(memory);
-            outbox.answer(stream, answer);
-        });
+        let reply = Reply::new(move |answer| outbox.answer(stream, answer, Some(memory)));
         handler.answer(request, self.machine.session(), reply);
     }
 
@@ -454,6 +456,10 @@ impl ConnectionTask {
                 self.refuse(stream.unwrap_or_default(), full);
                 break;
             }
+            if let (true, Message::Error(error)) = (self.machine.withholds(&response), &response.message) {
+                self.part(Disconnect::LoginUnchecked(error.text.clone()));
+                break;
+            }
             self.machine.answered(&response);
             self.respond(stream.unwrap_or_default(), &response);
             self.encoded.extend(permit);
@@ -515,6 +521,12 @@ impl ConnectionTask {
                 return Ok(());
             }
             let due = farewell.map_or(due, |farewell| farewell.min(due));
+            // Nothing wakes this task when other connections return their memory.
+            let due = if self.is_short && self.serving > 0 {
+                due.min(Instant::now() + limits::SHORT_LOOK_EVERY)
+            } else {
+                due
+            };
             // A timer that is too early costs one look at the clock; moving it for each message costs more.
             if due < self.timer.deadline() || self.timer.is_elapsed() {
                 self.timer.as_mut().reset(due);

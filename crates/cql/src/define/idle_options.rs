@@ -1,4 +1,6 @@
 //! Options that ask for a behaviour which Kula does not have. Each gets a warning, unless its value is Cassandra's default.
+//!
+//! Only an option that tunes belongs here. One that changes what readers see is obeyed or refused.
 
 use super::{
     option_warnings::{problems, refused_entries},
@@ -13,7 +15,7 @@ const BY_ITSELF: &str = "Kula tunes this by itself";
 const SPECULATION: &str = "a read asks a spare replica when one is late";
 
 /// An option, the values that ask for nothing, and what Kula does.
-const OPTIONS: [(&str, &[&str], &str); 17] = [
+const OPTIONS: [(&str, &[&str], &str); 15] = [
     ("additional_write_policy", &["99p", "99percentile"], "a write goes to all replicas at once"),
     ("bloom_filter_fp_chance", &["0.01"], BY_ITSELF),
     ("crc_check_chance", &["1"], "every block that is read is checked"),
@@ -24,12 +26,10 @@ const OPTIONS: [(&str, &[&str], &str); 17] = [
     ("memtable_flush_period_in_ms", &["0"], BY_ITSELF),
     ("min_index_interval", &["128"], BY_ITSELF),
     ("paxos_grace_seconds", &[], "the state of conditional writes goes with the seal rounds"),
-    ("read_repair", &["blocking"], "a read repairs the replicas that differ"),
     ("read_repair_chance", &["0"], "anti-entropy repairs in the background"),
     ("speculative_retry", &["99p", "99percentile", "99.0percentile"], SPECULATION),
     ("tablets", &[], "data is placed by the ring"),
     ("tombstone_gc", &[], "a tombstone goes once every replica has it and gc_grace_seconds have passed"),
-    ("default_time_to_live", &["0"], "counters never expire"),
     ("gc_grace_seconds", &["864000"], "deleted counters need no grace"),
 ];
 
@@ -75,8 +75,7 @@ pub fn warnings(options: &[TableOption], has_counters: bool) -> Vec<String> {
         }
         let (_, defaults, instead) = OPTIONS.iter().find(|(of, ..)| *of == name)?;
         let text: String = given.parsed("").unwrap_or_default();
-        let is_idle = (has_counters || !["default_time_to_live", "gc_grace_seconds"].contains(&name))
-            && !defaults.iter().any(|it| is_same(it, &text));
+        let is_idle = (has_counters || name != "gc_grace_seconds") && !defaults.iter().any(|it| is_same(it, &text));
         (is_idle && problems(option, options).is_empty()).then(|| format!("option {name} has no effect: {instead}"))
     };
     options.iter().filter_map(of_option).collect()

@@ -118,6 +118,9 @@ pub fn table_options(given: &[TableOption]) -> Result<(TableOptions, Option<Uuid
         }
         let literal = match option.name {
             "paxos_grace_seconds" => return option.integer(0..=i32::MAX.into()).map(drop),
+            "tombstone_gc" if option.entries()?.get("mode").is_some_and(|it| it.eq_ignore_ascii_case("disabled")) => {
+                return Err(option.wrong("tombstones cannot be kept for ever; set gc_grace_seconds = 2147483647"));
+            }
             "tablets" | "tombstone_gc" => return option.entries().map(drop),
             "extensions" => extensions(option, &mut options, &mut window)?,
             _ => literal(option, &mut options)?,

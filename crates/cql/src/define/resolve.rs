@@ -147,6 +147,7 @@ impl Plan {
             (self.keyspace.clone(), name.clone(), table.options.clone().with_default_grace());
         let definition = TableDefinition { name, kind: TableKind::Lww, columns: Some(columns), options };
         let (_, made) = schema.create_table(&keyspace, &definition, ANY_TIME).map_err(impossible)?;
+        check_default_ttl(&made, &definition.options)?;
         let other_id = table.id.filter(|id| *id.as_bytes() != made.id.0);
         let warning = other_id.map(|_| "the option id has no effect: a table's id follows from its definition".into());
         let command = Command::CreateTable { keyspace, definition, masks: Vec::new() };
@@ -164,6 +165,9 @@ impl Plan {
         };
         let Some(change) = change(&table)? else { return Ok(None) };
         compact::check_change(&table, &change)?;
+        if let TableChange::Options(options) = &change {
+            check_default_ttl(&table, options)?;
+        }
         schema.alter_table(&self.keyspace, name, &change, ANY_TIME).map_err(impossible)?;
         Ok(Some(
             Command::AlterTable { keyspace: self.keyspace.clone(), name: name.clone(), change, masks: Vec::new() }
@@ -236,6 +240,15 @@ impl Plan {
         }
         schema.drop_type(&self.keyspace, name).map_err(impossible)?;
         Ok(Some(Command::DropType { keyspace: self.keyspace.clone(), name: name.clone() }.into()))
+    }
+}
+
+fn check_default_ttl(table: &Table, options: &kula_schema::TableOptions) -> Result<(), Reason> {
+    match options.default_time_to_live {
+        Some(1..) if table.has_entries() => {
+            Err(impossible("counters and other values that merge never expire, so default_time_to_live must be 0"))
+        }
+        _ => Ok(()),
     }
 }
 

@@ -306,7 +306,7 @@ pub fn outline(table: &Table) -> kula_operator::CqlOutline {
     let options = kula_schema::CQL_OPTIONS.iter().filter_map(|it| Some((it.name, shown_option(table, it)?)));
     let with_own_field = [
         ("comment", format!("'{}'", table.options.comment().replace('\'', "''"))),
-        ("default_time_to_live", table.options.default_time_to_live().to_string()),
+        ("default_time_to_live", definitions::default_ttl_seconds(table).to_string()),
     ];
     let masks = table.masks().filter_map(|(column, stored)| {
         let (name, ty) = table.name_and_type(column)?;
@@ -336,7 +336,7 @@ fn table_options(table: &Table) -> Vec<TableOption<'static>> {
 
     let value = |name| match name {
         "comment" => Some(constant(ConstantKind::String, table.options.comment())),
-        "default_time_to_live" => Some(constant(ConstantKind::Integer, table.options.default_time_to_live())),
+        "default_time_to_live" => Some(constant(ConstantKind::Integer, definitions::default_ttl_seconds(table))),
         "compaction" => Some(map(compaction.clone())),
         "compression" => Some(map(compressor.clone())),
         "extensions" => Some(map(extensions.clone())),

@@ -6,11 +6,12 @@ pub use partitions::{DeniedPartition, PartitionRate};
 
 use crate::{limits::TOMBSTONES_WARNED_ABOVE, protocol::Consistency};
 use kula_coordinator::{CellChange, RowAction, RowChange};
+use kula_resources::PartitionLimit;
 use kula_schema::Table;
-use kula_types::{ColumnId, Timestamp, span};
+use kula_types::{ColumnId, Timestamp, Token, span};
 use kula_values::Type;
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, fmt, time::Duration};
+use std::{collections::BTreeMap, fmt, ops::RangeBounds, time::Duration};
 
 /// The fields have Cassandra's names where it has the guardrail. A threshold of 0 is off.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,19 +23,29 @@ pub struct Guardrails {
     pub drop_truncate_table_warned: bool,
     pub drop_keyspace_enabled: bool,
     pub drop_keyspace_warned: bool,
+    #[serde(deserialize_with = "count")]
     pub partition_keys_in_select_warn_threshold: u64,
+    #[serde(deserialize_with = "count")]
     pub partition_keys_in_select_fail_threshold: u64,
+    #[serde(deserialize_with = "count")]
     pub in_select_cartesian_product_warn_threshold: u64,
+    #[serde(deserialize_with = "count")]
     pub in_select_cartesian_product_fail_threshold: u64,
+    #[serde(deserialize_with = "count")]
     pub page_size_warn_threshold: u64,
+    #[serde(deserialize_with = "count")]
     pub page_size_fail_threshold: u64,
+    #[serde(deserialize_with = "count")]
     pub items_per_collection_warn_threshold: u64,
+    #[serde(deserialize_with = "count")]
     pub items_per_collection_fail_threshold: u64,
     #[serde(deserialize_with = "kula_types::size::deserialize")]
     pub collection_size_warn_threshold: u64,
     #[serde(deserialize_with = "kula_types::size::deserialize")]
     pub collection_size_fail_threshold: u64,
+    #[serde(deserialize_with = "count")]
     pub tombstone_warn_threshold: u64,
+    #[serde(deserialize_with = "count")]
     pub tombstone_failure_threshold: u64,
     pub read_consistency_levels_warned: Vec<Level>,
     pub read_consistency_levels_disallowed: Vec<Level>,
@@ -85,6 +96,14 @@ impl Default for Guardrails {
             partition_denylist: Vec::new(),
             partition_rate_limits: Vec::new(),
         }
+    }
+}
+
+/// Cassandra turns a threshold off with -1.
+fn count<'de, D: serde::Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
+    match i64::deserialize(from)? {
+        count @ -1.. => Ok(count.max(0).unsigned_abs()),
+        _ => Err(serde::de::Error::custom("expected a number, or 0 or -1 for no threshold")),
     }
 }
 
@@ -166,7 +185,7 @@ pub(crate) fn worst(breaches: impl IntoIterator<Item = Option<Breach>>) -> Optio
 
 impl Guardrails {
     /// The limits of partitions, which hold for all front ends.
-    pub fn partition_limits(&self) -> Vec<kula_resources::PartitionLimit> {
+    pub fn partition_limits(&self) -> Vec<PartitionLimit> {
         let rates = self.partition_rate_limits.iter().map(|it| &it.0);
         self.partition_denylist.iter().map(|it| &it.0).chain(rates).cloned().collect()
     }
@@ -193,17 +212,26 @@ impl Guardrails {
 
     pub fn of_page(&self, PageExtent { partitions, slices, page_size }: PageExtent) -> Option<Breach> {
         let keys = settings!(self, partition_keys_in_select_fail_threshold, partition_keys_in_select_warn_threshold);
-        let product =
-            settings!(self, in_select_cartesian_product_fail_threshold, in_select_cartesian_product_warn_threshold);
         let page = settings!(self, page_size_fail_threshold, page_size_warn_threshold);
-        if [keys, product, page].as_flattened().iter().all(|(_, max)| **max == 0) {
-            return None;
-        }
         worst([
             counted(keys, partitions, &"partitions in one SELECT"),
-            counted(product, partitions.max(slices), &"combinations of the values of IN"),
+            self.of_combinations(|| partitions.max(slices)),
             counted(page, page_size, &"rows in a page"),
         ])
+    }
+
+    /// `count` gives the combinations of a statement's partition key or of its clustering key, whichever has more.
+    pub fn of_combinations(&self, count: impl FnOnce() -> usize) -> Option<Breach> {
+        let product =
+            settings!(self, in_select_cartesian_product_fail_threshold, in_select_cartesian_product_warn_threshold);
+        product.iter().find(|(_, max)| **max > 0)?;
+        counted(product, count(), &"combinations of the values of IN")
+    }
+
+    /// The first blocked partition of a table among these tokens.
+    pub fn blocked_among(&self, table: &Table, tokens: impl RangeBounds<Token>) -> Option<&PartitionLimit> {
+        let mut blocked = self.partition_denylist.iter().map(|it| &it.0).filter(|it| tokens.contains(&it.token));
+        blocked.find(|it| it.keyspace == table.keyspace.as_str() && it.table == table.name.as_str())
     }
 
     /// The page's own warning stands for `tombstone_warn_threshold`.

@@ -100,6 +100,13 @@ impl Keys {
         !self.partition.iter().chain(&self.clustering).all(Condition::is_single)
     }
 
+    /// The combinations of the values of the partition key or of the clustering key, whichever has more.
+    pub fn combination_count(&self, context: Context) -> usize {
+        // The write itself refuses values that cannot be evaluated.
+        let count = |conditions: &[Condition]| combinations(conditions, context).map_or(0, |all| all.len());
+        count(&self.partition).max(count(&self.clustering))
+    }
+
     /// Whether each evaluation for one request gives the same keys.
     pub fn is_repeatable(&self) -> bool {
         let bounds = [&self.from, &self.to].into_iter().filter_map(|bound| match bound {

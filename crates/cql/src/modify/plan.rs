@@ -119,6 +119,12 @@ impl Plan {
         self.steps.iter().any(|step| step.reads_lists)
     }
 
+    /// The most combinations that the `IN` lists of one statement make.
+    pub(crate) fn combination_count(&self, context: Context) -> usize {
+        let keys = self.steps.iter().map(|step| &step.keys).filter(|keys| keys.has_in());
+        keys.map(|keys| keys.combination_count(context)).max().unwrap_or(1)
+    }
+
     /// The lists to read before `writes`. Nearly always there are none.
     pub fn lists(&self, context: Context) -> Result<Vec<ListOf>, Refusal> {
         self.lists_where(context, Assignment::needs_list)

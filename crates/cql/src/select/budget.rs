@@ -30,6 +30,8 @@ pub(super) struct Budget {
     continued_reads: usize,
     /// As `Reader::takes_short_pages`.
     pub may_end_early: bool,
+    /// As `Reader::page_bytes_max`.
+    pub bytes_max: usize,
     /// The page size that its guardrail sees. As in Cassandra that is 0 for rows whose `LIMIT` fits one page.
     pub guarded_page_size: usize,
 }
@@ -96,19 +98,24 @@ impl Budget {
 
     /// Bytes to ask for in the next read, so that a page that is nearly full reads little in vain.
     pub fn bytes_wanted(&self, page_bytes: usize) -> usize {
-        let room = self.end_of_page.map_or(usize::MAX, |_| PAGE_BYTES.saturating_sub(page_bytes));
+        let room = if self.is_short() { PAGE_BYTES.saturating_sub(page_bytes) } else { usize::MAX };
         room.clamp(READ_BYTES_MAX / 16, READ_BYTES_MAX)
     }
 
     pub fn has_no_room(&self, page_bytes: usize) -> bool {
-        self.rows_missing() == 0 || (self.end_of_page.is_some() && page_bytes >= PAGE_BYTES)
+        self.rows_missing() == 0 || (self.is_short() && page_bytes >= PAGE_BYTES)
     }
 
     /// Whether the page has taken long enough to end with what it has.
     pub fn is_long(&self) -> bool {
         let is_long =
             self.rejected_rows + self.skipped_rows >= REJECTED_ROWS_MAX || self.continued_reads >= CONTINUED_READS_MAX;
-        is_long && self.may_end_early && self.end_of_page.is_some()
+        is_long && self.is_short()
+    }
+
+    /// Whether the page may end before it has its rows.
+    fn is_short(&self) -> bool {
+        self.may_end_early && self.end_of_page.is_some()
     }
 
     /// Notes a read that stopped before its end. One that found nothing has spent its whole deadline on deleted rows, and

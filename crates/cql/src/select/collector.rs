@@ -255,7 +255,7 @@ impl<'a> Collector<'a> {
         {
             let row = EncodedRow { inputs: &self.sieve.inputs, key, cells: ShownCells::open(row, visible_at) };
             return projection
-                .write(&plan.table, row, &mut self.sieve.key_values, &mut self.page)
+                .write(&plan.table, row, &mut self.sieve.key_values, &mut self.page, self.budget.bytes_max)
                 .map(|()| Offer::Counted);
         }
         if !self.sieve.take(key, cells)? {
@@ -264,7 +264,7 @@ impl<'a> Collector<'a> {
         if !matches!(plan.grouping, Grouping::None) {
             return self.add_to_group(passed);
         }
-        self.sink.add(plan, self.sieve.row(), &mut self.page)?;
+        self.sink.add(plan, self.sieve.row(), &mut self.page, self.budget.bytes_max)?;
         Ok(Offer::Counted)
     }
 
@@ -290,7 +290,7 @@ impl<'a> Collector<'a> {
 
     fn end_group(&mut self) -> Result<(), Refusal> {
         let Some(inputs) = self.group.take().map(|group| group.finish(self.plan)).transpose()? else { return Ok(()) };
-        self.sink.add(self.plan, Context { inputs: &inputs, ..self.sieve.row() }, &mut self.page)
+        self.sink.add(self.plan, Context { inputs: &inputs, ..self.sieve.row() }, &mut self.page, self.budget.bytes_max)
     }
 
     /// `next` is where the rows begin that were not looked at, if there may be any.
@@ -299,7 +299,7 @@ impl<'a> Collector<'a> {
             self.group = Some(Group::new(self.plan, Vec::new(), vec![None; self.plan.inputs.count()]));
         }
         self.end_group()?;
-        self.sink.finish(self.plan, self.sieve.row(), &mut self.page)?;
+        self.sink.finish(self.plan, self.sieve.row(), &mut self.page, self.budget.bytes_max)?;
         // As in Cassandra a full page of groups has a position, even if the reads have reached the end.
         let next = next.or(self.last_grouped.filter(|_| self.budget.rows_missing() == 0).map(ScanPosition::After));
         let count = |rows: usize| u32::try_from(rows).unwrap_or(u32::MAX);

@@ -27,7 +27,7 @@ pub struct PageRequest<'a> {
     /// The values of the markers (`Markers::bind`).
     pub bound: &'a [Datum],
     pub moment: &'a Moment,
-    /// Most rows of the page. With None or 0 the page holds the whole result, up to `limits::RESULT_BYTES_MAX`.
+    /// Most rows of the page. With None or 0 the page holds the whole result, up to `Reader::page_bytes_max`.
     pub page_size: Option<u32>,
     /// `Page::next` of the page before. Any bytes are safe, but only the caller can tell that they are of this statement.
     pub position: Option<&'a [u8]>,
@@ -36,7 +36,7 @@ pub struct PageRequest<'a> {
 }
 
 pub struct Page {
-    /// At most `page_size` rows. Before another page there are fewer only at `limits::PAGE_BYTES`, or if the reader takes short pages.
+    /// At most `page_size` rows. Before another page there are fewer only if the reader takes short pages.
     pub rows: RowsWriter,
     /// The encoded `Position` of the next page; None after the last one.
     pub next: Option<Vec<u8>>,
@@ -97,7 +97,7 @@ impl Plan {
                 PageExtent { partitions: key_count, slices: slices.len(), page_size: page.budget.guarded_page_size };
             reader.check_extent(extent).map_err(SelectError::Read)?;
         }
-        page.budget.may_end_early = reader.takes_short_pages();
+        (page.budget.may_end_early, page.budget.bytes_max) = (reader.takes_short_pages(), reader.page_bytes_max());
         let execution =
             Execution { plan: self, rows: Rows::open(self, reader, context).await?, slices: &slices, context };
         execution.rows.is_too_wide.set(before.as_ref().is_some_and(|before| before.is_too_wide));

@@ -123,6 +123,11 @@ impl Order {
 }
 
 impl Plan {
+    /// Whether rows may be sorted after they were read. Such a result must fit one page.
+    pub(crate) fn may_sort(&self) -> bool {
+        !matches!(self.order, Order::Stored { .. })
+    }
+
     /// The access path in words, for traces and warnings.
     pub fn access_path(&self) -> String {
         let within = if self.restrictions.is_scan() { "" } else { ", within one partition" };

@@ -82,6 +82,7 @@ impl Projection {
         row: EncodedRow,
         key_values: &mut ClusteringValues,
         page: &mut RowsWriter,
+        bytes_max: usize,
     ) -> Result<(), Refusal> {
         if let Some(column) = self.clustering {
             key_values.read(&table.clustering, row.key).map_err(|error| damaged(&table.columns[column], error))?;
@@ -114,7 +115,7 @@ impl Projection {
                     Err(_) => page.push(values[at]),
                 },
             }
-            check_bytes(page.bytes())?;
+            check_bytes(page.bytes(), bytes_max)?;
         }
         Ok(())
     }

@@ -46,9 +46,15 @@ pub trait Reader {
         false
     }
 
-    /// Whether a page may end once it has taken long, even without a row. Cassandra's drivers do not expect that.
+    /// Whether a page may end at `limits::PAGE_BYTES`, or once it has taken long, even without a row.
+    /// Cassandra's drivers do not expect that.
     fn takes_short_pages(&self) -> bool {
         false
+    }
+
+    /// Bytes of a page's rows, above which it is refused unless it has one very large row.
+    fn page_bytes_max(&self) -> usize {
+        crate::limits::RESULT_BYTES_MAX
     }
 
     /// Refuses a page of stored rows that breaks a guardrail, before its first read.

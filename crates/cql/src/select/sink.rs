@@ -4,7 +4,7 @@ use super::plan::Plan;
 use crate::{
     limits::{PAGE_BYTES, RESULT_BYTES_MAX},
     markers::Datum,
-    protocol::{RowsWriter, limits::RESPONSE_BYTES_MAX},
+    protocol::RowsWriter,
     refusal::{Reason, Refusal},
     term::{Context, Term},
 };
@@ -55,27 +55,34 @@ impl Sink {
     }
 
     /// Takes the row whose inputs `context` has.
-    pub fn add(&mut self, plan: &Plan, context: Context, page: &mut RowsWriter) -> Result<(), Refusal> {
+    pub fn add(
+        &mut self,
+        plan: &Plan,
+        context: Context,
+        page: &mut RowsWriter,
+        bytes_max: usize,
+    ) -> Result<(), Refusal> {
         match self {
-            Sink::Direct => write(&plan.selection.terms, context, page),
-            Sink::Sorted(sorted) => sorted.add(plan.order.columns(), context.inputs),
+            Sink::Direct => write(&plan.selection.terms, context, page, bytes_max),
+            Sink::Sorted(sorted) => sorted.add(plan.order.columns(), context.inputs, bytes_max),
         }
     }
 
     /// Writes the rows that had to wait for the end.
-    pub fn finish(self, plan: &Plan, context: Context, page: &mut RowsWriter) -> Result<(), Refusal> {
-        let write = |inputs: &Inputs| write(&plan.selection.terms, Context { inputs, ..context }, page);
+    pub fn finish(self, plan: &Plan, context: Context, page: &mut RowsWriter, bytes_max: usize) -> Result<(), Refusal> {
+        let write =
+            |inputs: Inputs| write(&plan.selection.terms, Context { inputs: &inputs, ..context }, page, bytes_max);
         match self {
             Sink::Direct => Ok(()),
             Sink::Sorted(mut sorted) => {
                 sorted.keep_first(plan.order.columns());
-                sorted.rows.iter().try_for_each(write)
+                sorted.rows.into_iter().try_for_each(write)
             }
         }
     }
 }
 
-fn write(terms: &[Term], context: Context, page: &mut RowsWriter) -> Result<(), Refusal> {
+fn write(terms: &[Term], context: Context, page: &mut RowsWriter, bytes_max: usize) -> Result<(), Refusal> {
     for term in terms {
         match term.input_position() {
             Some(position) => page.push(context.inputs[position].as_deref()),
@@ -85,7 +92,8 @@ fn write(terms: &[Term], context: Context, page: &mut RowsWriter) -> Result<(), 
             },
         }
         // A statement may name one large value many times.
-        check_bytes(page.bytes()).or_else(|refusal| fits_large_row(page, context).then_some(()).ok_or(refusal))?;
+        check_bytes(page.bytes(), bytes_max)
+            .or_else(|refusal| fits_large_row(page, context).then_some(()).ok_or(refusal))?;
     }
     Ok(())
 }
@@ -93,15 +101,23 @@ fn write(terms: &[Term], context: Context, page: &mut RowsWriter) -> Result<(), 
 /// Whether the page has only passed its bound by one very large row, which no smaller page would avoid.
 fn fits_large_row(page: &RowsWriter, context: Context) -> bool {
     let row_bytes: usize = context.inputs.iter().flatten().map(Bytes::len).sum();
-    page.bytes() <= (row_bytes + 2 * PAGE_BYTES).min(RESPONSE_BYTES_MAX - PAGE_BYTES)
+    page.bytes() <= (row_bytes + 2 * PAGE_BYTES).min(RESULT_BYTES_MAX)
 }
 
 #[inline]
-pub(super) fn check_bytes(found: usize) -> Result<(), Refusal> {
-    match found {
-        ..=RESULT_BYTES_MAX => Ok(()),
-        _ => Err(Reason::TooMany { what: "bytes of a result in one page", max: RESULT_BYTES_MAX, found }.into()),
-    }
+pub(super) fn check_bytes(found: usize, max: usize) -> Result<(), Refusal> {
+    if found <= max { Ok(()) } else { Err(too_large(max)) }
+}
+
+#[cold]
+fn too_large(max: usize) -> Refusal {
+    let bound = if max < RESULT_BYTES_MAX { "a quarter of node.memory" } else { "the protocol's bound" };
+    let problem = format!(
+        "the page would have more than {} MiB, which is {bound}; lower the page size (fetch size) or the LIMIT, \
+         or let pages end early with the setting cql.short_pages",
+        max >> 20
+    );
+    Reason::Typed { problem, code: &kula_operator::codes::STATEMENT_TOO_LARGE }.into()
 }
 
 impl Sorted {
@@ -111,14 +127,14 @@ impl Sorted {
         self.rows.get(self.rows_max - 1)
     }
 
-    fn add(&mut self, columns: &[SortColumn], inputs: &[Option<Bytes>]) -> Result<(), Refusal> {
+    fn add(&mut self, columns: &[SortColumn], inputs: &[Option<Bytes>], bytes_max: usize) -> Result<(), Refusal> {
         // Copies, because a value may share the memory of a whole answer.
         let row: Inputs = inputs.iter().map(|input| input.as_deref().map(Bytes::copy_from_slice)).collect();
         self.bytes += memory(&row);
         self.rows.push(row);
-        if self.rows.len() >= self.rows_max.saturating_mul(2) || self.bytes > 2 * RESULT_BYTES_MAX {
+        if self.rows.len() >= self.rows_max.saturating_mul(2) || self.bytes > bytes_max + bytes_max / 4 {
             self.keep_first(columns);
-            check_bytes(self.bytes)?;
+            check_bytes(self.bytes, bytes_max)?;
         }
         Ok(())
     }

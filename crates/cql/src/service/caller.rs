@@ -30,16 +30,25 @@ pub struct Origin<'a> {
 }
 
 impl Caller {
-    /// `logged_in` is the connection's role.
+    /// `logged_in` is the connection's role. A request that `is_exempt` is not counted; only a role with limits asks that.
     pub fn admit(
         access: &Access,
         logged_in: Option<&Principal>,
         client: IpAddr,
         operation: &Operation,
+        is_exempt: impl FnOnce() -> bool,
     ) -> Result<Caller, AccessError> {
         let principal = access.resume(logged_in.ok_or(AccessError::LoginNeeded)?)?;
-        let permit = access.admit_from(&principal, client, || request_bytes(operation))?;
+        let permit = match principal.is_limited() && is_exempt() {
+            true => Permit::default(),
+            false => access.admit_from(&principal, client, || request_bytes(operation))?,
+        };
         Ok(Caller { access: access.clone(), permit, principal })
+    }
+
+    /// Whether the request has passed the limits of its role uncounted.
+    pub fn is_exempt(&self) -> bool {
+        !self.permit.is_limited() && self.principal.is_limited()
     }
 
     /// Counts bytes of the request or of its answer.
@@ -160,7 +169,7 @@ pub fn refused(error: &AccessError) -> ErrorMessage {
 }
 
 /// Bytes of the texts and values of a request.
-fn request_bytes(operation: &Operation) -> usize {
+pub(super) fn request_bytes(operation: &Operation) -> usize {
     match operation {
         Operation::Query { text, parameters } => text.len() + parameters.values.bytes(),
         Operation::Prepare { text, .. } => text.len(),

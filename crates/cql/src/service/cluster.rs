@@ -17,9 +17,9 @@ use crate::{
 };
 use kula_actor::{Lost, Pending, Reply};
 use kula_coordinator::{
-    AnswerCost, Cancellation, Change, ClientDate, CoordinatorError, Coordinators, Counted, IndexSearch, KeyRead,
-    KeyWrite, KeysScan, ReadAnswer, ReadForm, RowSelection, RowsAnswer, RowsScan, ScanAnswer, ScanPosition,
-    ScanRowsAnswer, SearchAnswer, Tombstones,
+    AnswerCost, Cancellation, CellChange, Change, ClientDate, CoordinatorError, Coordinators, Counted, IndexSearch,
+    KeyRead, KeyWrite, KeysScan, ReadAnswer, ReadForm, RowAction, RowSelection, RowsAnswer, RowsScan, ScanAnswer,
+    ScanPosition, ScanRowsAnswer, SearchAnswer, Tombstones,
 };
 use kula_crdt::{Request, Target};
 use kula_resources::{Kind, cost};
@@ -181,7 +181,7 @@ impl<'a> Cluster<'a> {
         let has_deletes = !changes.is_empty();
         if has_deletes {
             let deletes = PartitionWrite { table: target.table.clone(), key: target.key.clone(), changes };
-            Box::pin(Cluster { date: None, ..*self }.write_at(deletes, self.level)).await?;
+            Box::pin(Cluster { date: None, ..*self }.delete_counters(deletes)).await?;
         }
         let admitted = self.admit(Kind::Write, Some(1), self.coordinators().write_timeout()).await;
         let mut admitted = admitted.map_err(|failure| if has_deletes { failure.after_a_write() } else { failure })?;
@@ -196,6 +196,23 @@ impl<'a> Cluster<'a> {
             trace.note("write", &table, answer.as_ref().map(|answer| (answer.timing, &answer.replicas[..])));
         }
         answer.map(drop)
+    }
+
+    /// A fold reads a quorum, and writes the total anew. So a delete must reach a quorum too, or the old total could return.
+    async fn delete_counters(&self, write: PartitionWrite) -> Result<(), Failure> {
+        use Consistency::{All, Any, EachQuorum, One, Quorum};
+        let is_put = |cell: &CellChange| matches!(cell, CellChange::Put { .. });
+        let has_only_scales = (write.changes.iter())
+            .all(|change| matches!(&change.action, RowAction::Update { cells, .. } if cells.iter().all(is_put)));
+        match self.level {
+            level if has_only_scales || matches!(level, Quorum | EachQuorum | All) => self.write_at(write, level).await,
+            Any | One => self.write_at(write, Quorum).await,
+            // A quorum of all replicas may have fewer in this data centre than the client's level asks for.
+            level => {
+                self.write_at(write.clone(), Quorum).await?;
+                self.write_at(write, level).await.map_err(Failure::after_a_write)
+            }
+        }
     }
 
     /// Sends one request once its client has a turn. The deadline counts from then.
@@ -386,6 +403,10 @@ impl Reader for Cluster<'_> {
         self.connection.is_of_kula.get() || self.connection.shared.has_short_pages()
     }
 
+    fn page_bytes_max(&self) -> usize {
+        self.connection.shared.page_bytes_max
+    }
+
     fn check_extent(&self, extent: crate::guardrails::PageExtent) -> Result<(), ErrorMessage> {
         self.guard(|guardrails| guardrails.of_page(extent))
     }
@@ -462,6 +483,7 @@ impl Reader for Cluster<'_> {
         scan: RowScan,
         columns: Option<&kula_lattice::Columns>,
     ) -> Result<ScanRowsAnswer, ErrorMessage> {
+        self.guard_scan(table, &scan.from, scan.through)?;
         self.list_rows(table, scan, columns, false).await
     }
 

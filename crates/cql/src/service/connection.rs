@@ -11,8 +11,8 @@ use super::{
     statement::StatementId,
 };
 use crate::{
-    connection::{RequestHandler, Service, Session},
-    protocol::{Message, Response, StatementRequest},
+    connection::{RequestHandler, Service, Session, limits::OPEN_REQUEST_BYTES},
+    protocol::{Message, Operation, Response, StatementRequest},
 };
 use bytes::Bytes;
 use kula_access::{AccessError, Principal};
@@ -45,6 +45,7 @@ pub struct Connection {
     /// Time from which the client may be warned of its clock again.
     pub clock_warning_at: Cell<Mono>,
     pub lags: RefCell<LagWatch>,
+    pub(super) connecting: Cell<kula_resources::RateLimiter>,
     /// Time before which a further refusal by a limit is answered late.
     refusals_late_until: Cell<Mono>,
     /// `columns_changed` of statements, as of their last PREPARE on this connection.
@@ -89,19 +90,26 @@ impl RequestHandler for Handler {
             let (request, operation) = &mut *parts;
             reply.send(request.answer(operation).await);
         });
+        debug_assert!(size_of_val(&*task) + size_of::<(Request, Operation)>() < OPEN_REQUEST_BYTES);
         tokio::task::spawn_local(Box::into_pin(task));
     }
 
     /// Cassandra opens its port only once it serves. Drivers therefore count a node as up that has answered STARTUP, and those of
     /// Node.js and Go pass its refusals on to the application.
     fn refuses(&self, session: &Session) -> Option<Response> {
-        self.0.shared.check_serving().err().filter(|_| !is_of_kula(session)).map(Response::from)
+        let stale = || {
+            let access = self.0.shared.parts.access.as_ref()?;
+            let role = session.certificate.as_ref().and_then(|certificate| access.find(&certificate.name));
+            let checked = role.map_or_else(|| access.check_lease(), |role| access.resume(&role).map(drop));
+            checked.err().filter(|error| *error == AccessError::Stale).as_ref().map(caller::refused)
+        };
+        self.0.shared.check_serving().err().or_else(stale).filter(|_| !session.is_of_kula()).map(Response::from)
     }
 
     /// A certificate that names no role may serve the transport alone, so its client is asked for a password too.
     fn needs_password(&mut self, session: &Session) -> bool {
         self.0.client.get_or_init(|| self.0.shared.clients.add(session));
-        self.0.is_of_kula.set(is_of_kula(session) || kula_fault::DrillMutant::DriversGetShortPages.is_planted());
+        self.0.is_of_kula.set(session.is_of_kula() || kula_fault::DrillMutant::DriversGetShortPages.is_planted());
         let Some(access) = &self.0.shared.parts.access else { return false };
         let role = session.certificate.as_ref().and_then(|certificate| access.find(&certificate.name));
         role.map(|role| self.0.log_in_as(role, session.client.ip())).is_none()
@@ -136,10 +144,6 @@ impl RequestHandler for Handler {
     }
 }
 
-fn is_of_kula(session: &Session) -> bool {
-    session.options.get("DRIVER_NAME").is_some_and(|name| name == crate::client::DRIVER_NAME)
-}
-
 impl Drop for Handler {
     fn drop(&mut self) {
         self.0.is_closed.set(true);
@@ -157,6 +161,7 @@ impl Connection {
             client: OnceCell::new(),
             clock_warning_at: Cell::default(),
             lags: RefCell::default(),
+            connecting: Cell::default(),
             refusals_late_until: Cell::default(),
             is_of_kula: Cell::new(false),
             is_closed: Cell::new(false),

@@ -6,11 +6,15 @@ use crate::{
     modify::PartitionWrite,
     protocol::{ErrorKind, ErrorMessage},
 };
+use kula_coordinator::ScanPosition;
 use kula_operator::codes;
 use kula_resources::PartitionLimit;
 use kula_schema::Table;
-use kula_types::{PartitionKey, Timestamp};
-use std::sync::{Arc, PoisonError};
+use kula_types::{PartitionKey, Timestamp, Token};
+use std::{
+    ops::Bound,
+    sync::{Arc, PoisonError},
+};
 
 impl Request {
     /// As in Cassandra, guardrails do not hold for a superuser.
@@ -24,6 +28,15 @@ impl Request {
             Some(breach) if self.is_guarded() => self.report(&breach),
             _ => Ok(()),
         }
+    }
+
+    /// Kula's own clients follow every paging state, so they get the largest page that is allowed in place of a refusal.
+    pub(super) fn allowed_page_size(&self, asked: Option<u32>) -> Option<u32> {
+        let Some(guardrails) = self.shared().guardrails().filter(|_| self.is_of_kula() && self.is_guarded()) else {
+            return asked;
+        };
+        let max = u32::try_from(guardrails.peek().page_size_fail_threshold).ok().filter(|max| *max > 0);
+        asked.map(|asked| asked.min(max.unwrap_or(asked)))
     }
 
     /// The guardrails for a check on another thread; None unless they concern this request's changes.
@@ -88,6 +101,20 @@ impl Cluster<'_> {
             request.counted_token.set(partition);
         }
         Ok(())
+    }
+
+    /// Refuses a client's scan whose tokens include a blocked partition, as Cassandra does.
+    pub(super) fn guard_scan(&self, table: &Table, from: &ScanPosition, through: Token) -> Result<(), ErrorMessage> {
+        let Some(request) = self.request.filter(|_| self.coordinators().has_partition_limits()) else { return Ok(()) };
+        let token = |key| self.coordinators().ring().peek().token(key);
+        let first = match from {
+            ScanPosition::From(token) => Bound::Included(*token),
+            ScanPosition::After(key) => Bound::Excluded(token(key)),
+            ScanPosition::Within { key, .. } => Bound::Included(token(key)),
+        };
+        let guardrails = request.shared().parts.guardrails.load();
+        let blocked = guardrails.blocked_among(table, (first, Bound::Included(through)));
+        blocked.map_or(Ok(()), |limit| Err(request.refuse_partition(limit)))
     }
 
     /// Checks the consistency level and all changes of a request, before the first is written.

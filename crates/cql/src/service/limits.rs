@@ -9,6 +9,10 @@ pub const REQUESTS_PER_CONNECTION: usize = 256;
 /// before it is answered. A flood of refusals would take as much CPU as the requests that the limit is meant to prevent.
 pub const REFUSALS_APART_MIN: Duration = Duration::from_millis(10);
 pub const REFUSAL_PAUSE: Duration = Duration::from_millis(200);
+/// Rate at which one connection of a role with limits may prepare statements and read the nodes and the schema, and the bytes of
+/// text that count as one such request. A driver connects with about twenty.
+pub const CONNECTING_PER_SECOND: u64 = 100;
+pub const CONNECTING_BYTES: usize = 1 << 10;
 /// Memory of prepared statements. Past it, those that were not used lately are dropped, and drivers prepare them again.
 pub const PREPARED_BYTES_MAX: usize = 64 << 20;
 /// Interval between two lines about prepared statements that were dropped for lack of room, as in Cassandra.

@@ -12,6 +12,7 @@ mod client_clock;
 mod clients;
 mod cluster;
 mod conditional;
+mod connecting;
 mod connection;
 mod data_use;
 mod failure;

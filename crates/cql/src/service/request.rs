@@ -98,7 +98,8 @@ impl Request {
     pub(crate) async fn answer(&mut self, operation: &mut Operation) -> Response {
         self.shared().metrics.count_request(operation);
         let role = self.connection.role.get().map(Arc::as_ref);
-        let admit = |access| Caller::admit(access, role, self.client.ip(), operation);
+        let admit =
+            |access| Caller::admit(access, role, self.client.ip(), operation, || self.is_of_connecting(operation));
         match self.shared().parts.access.as_ref().map(admit).transpose() {
             Ok(caller) => self.caller = caller,
             Err(error) => {
@@ -114,6 +115,9 @@ impl Request {
                 self.shared().metrics.count_error(error.kind.code());
                 return error.into();
             }
+        }
+        if self.caller.as_ref().is_some_and(Caller::is_exempt) {
+            Box::pin(self.connection.pace_connecting(caller::request_bytes(operation))).await;
         }
         if self.trace.is_some()
             && let Some(Err(error)) = self.caller.as_ref().map(Caller::authorize_tracing)
@@ -147,6 +151,24 @@ impl Request {
             }
         }
         response
+    }
+
+    /// Whether drivers send this request when they connect, or applications when they start.
+    fn is_of_connecting(&self, operation: &Operation) -> bool {
+        match operation {
+            Operation::Prepare { .. } => true,
+            Operation::Query { text, parameters } => {
+                let statement = || self.statement(text.clone(), parameters.options.keyspace.as_ref());
+                // Drivers try `system.peers_v2` and other tables that a node may lack, and understand only that refusal.
+                super::connecting::may_be_of_connecting(text)
+                    && statement().ok().is_none_or(|it| it.plan.is_of_connecting())
+            }
+            Operation::Execute { id, .. } => {
+                let prepared = StatementId::try_from(&id[..]).ok().and_then(|id| self.shared().prepared(&id).ok()?);
+                prepared.is_some_and(|it| it.statement.plan.is_of_connecting())
+            }
+            Operation::Batch(_) => false,
+        }
     }
 
     /// Marks the request's line in the audit, or records its refusal if it has none.
@@ -205,6 +227,10 @@ impl Request {
 
     pub(super) fn shared(&self) -> &Shared {
         &self.connection.shared
+    }
+
+    pub(super) fn is_of_kula(&self) -> bool {
+        self.connection.is_of_kula.get()
     }
 
     pub(super) fn client(&self) -> SocketAddr {
@@ -534,8 +560,12 @@ impl Request {
                 running.cancellation.cancel();
             }
         }
-        let request =
-            PageRequest { bound: &bound, moment: &moment, page_size: parameters.page_size, position, metadata };
+        let page_size = if table.is_some() && !plan.may_sort() {
+            self.allowed_page_size(parameters.page_size)
+        } else {
+            parameters.page_size
+        };
+        let request = PageRequest { bound: &bound, moment: &moment, page_size, position, metadata };
         if let Some(trace) = &self.trace {
             trace.note_access(plan.access_path());
         }

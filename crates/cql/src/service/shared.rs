@@ -10,6 +10,7 @@ use super::{
     statement::{Statement, StatementId},
     topology,
 };
+use crate::limits::{RESULT_BYTES_MAX, RESULT_MEMORY_SHARE};
 use crate::{
     protocol::ErrorMessage,
     system::{ClusterView, NodeAddress},
@@ -62,6 +63,7 @@ pub struct Shared {
     pub addresses: Snapshot<BTreeMap<NodeId, NodeAddress>>,
     /// The memory of all pages that `SELECT`s are still reading rows for.
     pub pages: kula_resources::Account,
+    pub page_bytes_max: usize,
     pub slots: LogSlots,
     /// The bound on lines about slow statements, which come in floods.
     pub slow_lines: Mutex<kula_actor::LineBudget>,
@@ -94,6 +96,7 @@ impl Shared {
             paged: Default::default(),
             addresses: Snapshot::new(Arc::default()),
             pages: registry.memory().cql_pages.clone(),
+            page_bytes_max: RESULT_BYTES_MAX.min(registry.memory().total() / RESULT_MEMORY_SHARE),
             slots: LogSlots::new(u128::from_le_bytes(process)),
             client_clocks: Mutex::default(),
             slow_lines: Mutex::default(),

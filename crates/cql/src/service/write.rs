@@ -11,8 +11,8 @@ use crate::{
     batch_log::{self, BatchError},
     cells::Element,
     limits::BATCH_WARNING_BYTES,
+    limits::LISTS_BYTES_MAX,
     limits::PARTITIONS_AT_ONCE,
-    limits::RESULT_BYTES_MAX,
     markers::Datum,
     modify::{ListOf, Lists, MergingWrite, PartitionWrite, Plan, Writes},
     moment::Moment,
@@ -39,6 +39,7 @@ pub(crate) async fn add_changes(
     writes: &mut Writes,
 ) -> Result<(), ErrorMessage> {
     let (context, mut lists) = (Context { bound, inputs: &[], moment }, Lists::default());
+    cluster.guard(|it| it.of_combinations(|| plan.combination_count(context)))?;
     if plan.reads_lists() {
         let wanted = plan.lists(context).map_err(|refusal| statement.refused(&refusal))?;
         lists = Box::pin(read_lists(*cluster, wanted)).await?;
@@ -81,8 +82,8 @@ async fn read_lists(cluster: Cluster<'_>, wanted: Vec<ListOf>) -> Result<Lists, 
         bytes.update(|bytes| {
             bytes + elements.iter().map(|element| element.path.len() + element.value.len()).sum::<usize>()
         });
-        if bytes.get() > RESULT_BYTES_MAX {
-            let (what, max) = ("bytes of the lists that a statement reads", RESULT_BYTES_MAX);
+        if bytes.get() > LISTS_BYTES_MAX {
+            let (what, max) = ("bytes of the lists that a statement reads", LISTS_BYTES_MAX);
             return Err(failure::of_refusal(&Reason::TooMany { what, max, found: bytes.get() }.into(), ""));
         }
         Ok((list, elements))

@@ -224,7 +224,7 @@ fn table_row(keyspace: &str, name: &str, table: &Table) -> SystemRow {
 
 /// Ends the row of a table or a view.
 fn with_options(row: RowBuilder, table: &Table) -> SystemRow {
-    let time_to_live = i32::try_from(table.options.default_time_to_live()).unwrap_or(i32::MAX);
+    let time_to_live = i32::try_from(crate::definitions::default_ttl_seconds(table)).unwrap_or(i32::MAX);
     let row = row
         .uuid("id", Uuid::from_bytes(table.identity().0))
         .text("comment", table.options.comment())

@@ -4,7 +4,7 @@ use crate::{
     ALLOCATOR,
     house::{house_alone, house_within, query, roomy, row},
 };
-use kula_cql::protocol::Version;
+use kula_cql::{connection::limits::OPEN_REQUEST_BYTES, protocol::Version};
 use stats_alloc::Region;
 use std::time::Duration;
 
@@ -73,4 +73,37 @@ fn a_client_whose_requests_fill_the_buffers_is_slowed_and_not_refused() {
             })
         });
     }
+}
+
+#[test]
+fn small_requests_of_many_addresses_wait_in_their_sockets_and_a_light_client_is_served() {
+    const BUFFER_BYTES: usize = 1 << 20;
+    const CLIENTS: usize = 40;
+    let bounds = kula_cql::connection::Bounds { per_client: Some(9), ..roomy() };
+    house_within(BUFFER_BYTES, bounds, |house| {
+        Box::pin(async move {
+            let mut talking = Vec::new();
+            for number in 0..CLIENTS {
+                let mut client = house.dial(&format!("10.0.1.{number}")).await;
+                client.start(None).await;
+                talking.push(tokio::task::spawn_local(async move {
+                    for stream in 0..100 {
+                        client.send(stream, &query("hold")).await.unwrap();
+                    }
+                    for _ in 0..100 {
+                        assert_eq!(client.receive().await.unwrap().1.message, row(b"done"));
+                    }
+                }));
+            }
+            let mut light = house.connect(Version::V5, None).await;
+            while !talking.iter().all(|task| task.is_finished()) {
+                tokio::time::sleep(Duration::from_millis(100)).await;
+                assert_eq!(light.query("echo x").await, row(b"x"));
+                let held = std::mem::take(&mut *house.service.held.lock().unwrap());
+                assert!(held.len() <= BUFFER_BYTES / OPEN_REQUEST_BYTES + CLIENTS, "{} open requests", held.len());
+                held.into_iter().for_each(|reply| reply.send(row(b"done").into()));
+            }
+            futures::future::try_join_all(talking).await.unwrap();
+        })
+    });
 }

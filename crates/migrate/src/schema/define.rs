@@ -7,7 +7,7 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The options that change what a table holds, and those that only tune its files.
-const OPTIONS: [&str; 3] = ["comment", "default_time_to_live", "gc_grace_seconds"];
+const OPTIONS: [&str; 4] = ["comment", "default_time_to_live", "gc_grace_seconds", "read_repair"];
 const STORAGE_OPTIONS: [&str; 3] = ["compaction", "compression", "allow_auto_snapshot"];
 
 impl Keyspace {
@@ -153,7 +153,7 @@ impl Table {
         is_compact: bool,
     ) -> Result<Result<(), MigrateError>, MigrateError> {
         let Migration { target, observer, .. } = migration;
-        let whole = refusal(target.define(&self.create(&[OPTIONS, STORAGE_OPTIONS].concat(), is_compact)).await)?;
+        let whole = refusal(target.define(&self.create(&[&OPTIONS[..], &STORAGE_OPTIONS].concat(), is_compact)).await)?;
         let Err(MigrateError::Refused { why, .. }) = whole else { return Ok(whole) };
         let plain = refusal(target.define(&self.create(&OPTIONS, is_compact)).await)?;
         if plain.is_ok() {
@@ -175,8 +175,9 @@ impl Table {
             .map(|(it, desc)| format!("{} {}", name(it), if *desc { "DESC" } else { "ASC" }));
         let order =
             (!clustering.is_empty()).then(|| format!("CLUSTERING ORDER BY ({})", Vec::from_iter(orders).join(", ")));
-        let given =
-            options.iter().filter_map(|option| Some(format!("{option} = {}", literal_of(self.options.get(option)?))));
+        // A counter table of Kula 0.5 may show a TTL that it never had.
+        let options = options.iter().filter(|option| **option != "default_time_to_live" || !shape.has_counters());
+        let given = options.filter_map(|option| Some(format!("{option} = {}", literal_of(self.options.get(option)?))));
         let compact = is_compact.then(|| "COMPACT STORAGE".to_owned());
         let with = Vec::from_iter(compact.into_iter().chain(order).chain(given)).join(" AND ");
         format!("CREATE TABLE IF NOT EXISTS {} ({columns}PRIMARY KEY ({key})) WITH {with}", shape.table)

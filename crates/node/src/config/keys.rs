@@ -254,7 +254,7 @@ pub const KEYS: &[Key] = &[
     boolean(
         "cql.short_pages",
         "false",
-        "Whether a page of a long filter ends early for drivers too, even without a row. The Java and Node.js drivers then lose rows.",
+        "Whether a page ends early for drivers too: at 8 MiB, or in a long filter even without a row. The Java and Node.js drivers then lose rows.",
     ),
     text(
         "cql.tls",
@@ -297,12 +297,12 @@ pub const KEYS: &[Key] = &[
     number(
         "guardrails.in_select_cartesian_product_warn_threshold",
         "0",
-        "Combinations that the IN lists on the partition key of a SELECT, or those on its clustering columns, make, above which the statement gets a warning; 0 for no threshold.",
+        "Combinations that the IN lists on the partition key of a statement, or those on its clustering columns, make, above which the statement gets a warning; 0 for no threshold.",
     ),
     number(
         "guardrails.in_select_cartesian_product_fail_threshold",
         "0",
-        "Combinations that the IN lists on the partition key of a SELECT, or those on its clustering columns, make, above which the statement is refused; 0 for no threshold.",
+        "Combinations that the IN lists on the partition key of a statement, or those on its clustering columns, make, above which the statement is refused; 0 for no threshold.",
     ),
     number(
         "guardrails.page_size_warn_threshold",

@@ -200,6 +200,13 @@ impl Account {
         self.full_account(size, bytes, 0).is_none()
     }
 
+    /// Whether the small messages of this account, or of the one whose share it is, have less room left than they hold.
+    pub(super) fn is_short(&self) -> bool {
+        let held = self.held_by(Size::Small);
+        (held > 0 && !self.has_room(Size::Small, held))
+            || self.0.parent.as_ref().is_some_and(|shared| !self.is_top() && shared.is_short())
+    }
+
     /// Refuses what `has_room` denies. `own_bytes` of the large ones that this account holds belong to the same request.
     pub fn check(&self, size: Size, bytes: usize, own_bytes: usize) -> Result<(), Overload> {
         self.full_account(size, bytes, own_bytes).map_or(Ok(()), |full| Err(full.refuse()))

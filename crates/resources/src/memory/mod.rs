@@ -269,6 +269,18 @@ impl fmt::Debug for Memory {
 }
 
 impl ClientMemory {
+    /// Whether the client must be slowed before it is refused. Each of its connections then has one open request at a time.
+    pub fn is_short(&self) -> bool {
+        self.requests.is_short() || self.answers.is_short()
+    }
+
+    /// Counts a small request that has arrived. It is never refused, because `is_short` bounds the number of such requests.
+    pub fn count_request(&self, bytes: usize) -> Grant {
+        let mut grant = self.requests.empty_grant(Size::Small);
+        grant.set(bytes);
+        grant
+    }
+
     /// One client's share of a port's memory, which refusals call `name`.
     pub fn share(&self, name: &str) -> ClientMemory {
         let name = name.into();

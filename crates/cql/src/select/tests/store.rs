@@ -321,6 +321,10 @@ impl Store {
 impl Reader for Store {
     type Error = Infallible;
 
+    fn page_bytes_max(&self) -> usize {
+        64 << 20
+    }
+
     fn takes_short_pages(&self) -> bool {
         self.takes_short_pages
     }

@@ -162,15 +162,26 @@ fn the_rest_of_a_partition_that_has_no_more_to_show_is_not_read() {
 }
 
 #[test]
-fn large_rows_end_a_page_early_and_a_result_that_cannot_end_is_refused() {
+fn large_rows_end_only_a_short_page_early_and_a_page_that_cannot_fit_is_refused() {
     let mut store = shop(12);
     let items = (1..=12).map(|item| item.to_string()).collect::<Vec<_>>().join(", ");
     let note = "n".repeat(PAGE_BYTES / 8);
     store.write(&format!("UPDATE orders SET note = '{note}' WHERE customer = 'ada' AND at = 0 AND item IN ({items})"));
     let rows: Vec<usize> = store.pages("SELECT note FROM orders", Some(5_000)).unwrap().iter().map(Vec::len).collect();
     assert_eq!(rows, [8, 4]);
-    let refusal = store.pages("SELECT note, note, note, note, note, note FROM orders", None).unwrap_err();
-    assert_eq!(refusal.code().code, "K1205");
+    store.takes_short_pages = false;
+    for text in [
+        "SELECT note FROM orders",
+        "SELECT note FROM orders WHERE customer = 'ada'",
+        "SELECT note FROM orders WHERE customer IN ('ada', 'bob') LIMIT 100",
+        "SELECT item, max(note) FROM orders GROUP BY customer, at, item",
+    ] {
+        assert_eq!(Vec::from_iter(store.pages(text, Some(5_000)).unwrap().iter().map(Vec::len)), [12], "{text}");
+    }
+    for page_size in [None, Some(5_000)] {
+        let refusal = store.pages("SELECT note, note, note, note, note, note FROM orders", page_size).unwrap_err();
+        assert!(["K1205", "page size", "cql.short_pages"].iter().all(|word| refusal.message("").contains(word)));
+    }
 }
 
 #[test]
