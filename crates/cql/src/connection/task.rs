@@ -20,6 +20,7 @@ use kula_actor::Reply;
 use kula_net::{Output, Socket};
 use kula_resources::{Full, Grant, Slot};
 use kula_tls::ClientCertificate;
+use smallvec::SmallVec;
 use std::{
     collections::VecDeque,
     mem::{self, MaybeUninit},
@@ -43,8 +44,8 @@ pub struct ConnectionTask {
     /// Whether `output` and the encoder have grown for large answers.
     has_large_buffers: bool,
     /// Memory of the answers in `output`, and of those in `encoder`.
-    sending: Vec<Grant>,
-    encoded: Vec<Grant>,
+    sending: SmallVec<[Grant; 2]>,
+    encoded: SmallVec<[Grant; 2]>,
     machine: Machine,
     service: Arc<dyn Service>,
     /// Made at STARTUP.
@@ -117,8 +118,8 @@ impl ConnectionTask {
             encoder: EnvelopeEncoder::default(),
             output: Output::default(),
             has_large_buffers: false,
-            sending: Vec::new(),
-            encoded: Vec::new(),
+            sending: SmallVec::new(),
+            encoded: SmallVec::new(),
             machine: Machine::new(Session { certificate, is_encrypted, ..Session::new(client) }),
             service,
             handler: None,
