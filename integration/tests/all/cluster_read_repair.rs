@@ -1,4 +1,4 @@
-//! What reads repair, and what they leave: each page of a scan at `ALL`, and nothing of a table with `read_repair = 'NONE'`.
+//! Read repair covers each page of a scan at `ALL`, and no table with `read_repair = 'NONE'`.
 
 use crate::{
     cluster::{Cluster, Sandboxes},

@@ -132,7 +132,8 @@ fn a_blocked_partition_refuses_every_request_by_key_and_no_other() {
     assert_eq!(session.rows("SELECT k FROM shop.small").unwrap(), [["7"]]);
     for (tokens, is_blocked) in [(">=", true), ("<=", true), ("=", true), (">", false), ("<", false)] {
         let scanned = session.rows(&format!("SELECT k FROM shop.t WHERE token(k) {tokens} {seven}"));
-        assert_eq!(scanned.is_err_and(|error| error.to_string().contains("K0353")), is_blocked, "{tokens}");
+        let refusal = scanned.err().map(|error| error.to_string().contains("K0353"));
+        assert_eq!(refusal, is_blocked.then_some(true), "{tokens}");
     }
     for answer in [node.get("/kv/web/carts/ann"), node.put("/kv/web/carts/ann", "empty")] {
         assert_eq!(answer.problem(), (403, "K0353".into()));

@@ -566,6 +566,7 @@ fn a_role_at_its_limit_connects_and_prepares_and_only_its_statements_are_refused
         new.execute(&prepared, &[]).unwrap();
     }
     new.prepare(read).unwrap();
-    let like_a_driver = "SELECT * FROM kv.default WHERE key = 'use system.local'";
-    wait_for("the limit", HANG, || new.query(like_a_driver).is_err());
+    let like_a_driver = "SELECT * FROM kv.default /* use system.local */";
+    wait_for("room under the limit", HANG, || new.query(like_a_driver).is_ok());
+    wait_for("the limit", HANG, || new.query(like_a_driver).is_err_and(|it| it.kind() == Some(&ErrorKind::Overloaded)));
 }

@@ -59,8 +59,8 @@ fn two_commands_name_a_hot_key_a_huge_partition_and_a_table_full_of_tombstones()
             && queue["sstables_per_read"] == 1.0
             && overview.contains("SELECT v FROM shop.carts WHERE id = ?")
             && succeeds(&mut kula(cluster.node(3), "table stats shop.carts")).contains("of the requests: id = 'secret'")
-            // The exit code of `top` is 3 whenever a node of a busy machine takes half a second to answer.
-            && crate::tls::run(&mut kula(cluster.node(3), "top")).1.contains("SELECT v FROM shop.carts")
+            // A busy machine can make `top` report a late node with exit code 3, so the test waits for a clean run.
+            && matches!(crate::tls::run(&mut kula(cluster.node(3), "top")), (Some(0), said) if said.contains("SELECT v FROM shop.carts"))
     });
 
     let (log, metrics) = (sandboxes.of(1).log(), cluster.node(1).get("/metrics").text());

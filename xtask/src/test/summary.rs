@@ -129,7 +129,10 @@ mod tests {
         let printed = "test result: ok. 4 passed; 0 failed; 0 ignored; 0 measured; 12 filtered out; finished in 1s\n";
         let summary =
             |listed| Summary(vec![Outcome::read("x".into(), printed, true, Duration::ZERO).deferring(listed)]);
-        assert!(summary(12).has_passed() && summary(12).to_string().contains("0 skipped; 12 slow tests are left to a"));
+        assert!(
+            summary(12).has_passed()
+                && summary(12).to_string().contains("0 skipped; 12 slow tests are left to a higher level")
+        );
         assert!(!summary(13).has_passed() && summary(13).to_string().contains("list 13 of its tests, and only 12"));
     }
 }
