@@ -25,7 +25,7 @@ pub const SCHEMA_CHANGE_TIMEOUT: std::time::Duration = std::time::Duration::from
 pub const PAGE_BYTES: usize = 8 << 20;
 /// Bytes of the rows of one page, above which it is refused: the protocol's bound, less room for the columns' names.
 pub const RESULT_BYTES_MAX: usize = crate::protocol::limits::RESPONSE_BYTES_MAX - (1 << 20);
-/// Part (1/4) of `node.memory` that one page may take. It is in memory twice while its buffer grows.
+/// Part (1/4) of `node.memory` that one page may take. A page is in memory twice while its buffer grows.
 pub const RESULT_MEMORY_SHARE: usize = 4;
 /// Bytes of the lists that one statement reads before it changes them.
 pub const LISTS_BYTES_MAX: usize = 64 << 20;

@@ -147,7 +147,7 @@ impl Machine {
     }
 
     /// Whether the connection must end without this answer. Drivers take any error in answer to their password for a refusal of
-    /// it, and the Python driver then never tries the node again. After the end of a connection they do.
+    /// it, and the Python driver then never tries the node again. A closed connection makes all drivers try again.
     pub fn withholds(&self, response: &Response) -> bool {
         matches!(self.state, State::LoggingIn { is_checking: true })
             && matches!(&response.message, Message::Error(error) if error.kind != ErrorKind::BadCredentials)

@@ -1,5 +1,5 @@
 //! The requests with which a driver connects. One refusal fails the whole attempt, so the limits of a role do not count them.
-//! They wait for a rate of their connection instead.
+//! Each connection has a rate of its own for these requests, and further ones wait.
 
 use super::{connection::Connection, limits, statement::Plan};
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
 };
 
 impl Plan {
-    /// Whether this is `USE`, or a read of the nodes or of the schema.
+    /// Whether the statement is `USE`, or a read of the nodes or of the schema.
     pub(super) fn is_of_connecting(&self) -> bool {
         match self {
             Plan::Select(plan) => {
@@ -20,14 +20,14 @@ impl Plan {
     }
 }
 
-/// Whether a text can be such a statement. The test spares nearly all others a second parse.
+/// Whether a text can be `USE` or a read of a system table. The test spares nearly all other texts a second parse.
 pub(super) fn may_be_of_connecting(text: &str) -> bool {
     let has = |word: &[u8]| text.as_bytes().windows(word.len()).any(|part| part.eq_ignore_ascii_case(word));
     text.len() <= limits::CONNECTING_BYTES && (has(b"system") || has(b"use "))
 }
 
 impl Connection {
-    /// Waits until such a request of so many bytes may be served.
+    /// Waits until the connection's rate has room for a request of so many bytes.
     pub(super) async fn pace_connecting(&self, bytes: usize) {
         let (now, mut rate) = (self.shared.parts.coordinators.clock().mono(), self.connecting.get());
         let wait = rate.wait(now, kula_access::limits::BURST);

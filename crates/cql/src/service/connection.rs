@@ -15,7 +15,7 @@ use crate::{
     protocol::{Message, Operation, Response, StatementRequest},
 };
 use bytes::Bytes;
-use kula_access::{AccessError, Principal};
+use kula_access::{Access, AccessError, Principal};
 use kula_actor::Reply;
 use kula_operator::client_clocks::LagWatch;
 use kula_types::{Map, Mono};
@@ -99,7 +99,7 @@ impl RequestHandler for Handler {
     fn refuses(&self, session: &Session) -> Option<Response> {
         let stale = || {
             let access = self.0.shared.parts.access.as_ref()?;
-            let role = session.certificate.as_ref().and_then(|certificate| access.find(&certificate.name));
+            let role = role_of_certificate(access, session);
             let checked = role.map_or_else(|| access.check_lease(), |role| access.resume(&role).map(drop));
             checked.err().filter(|error| *error == AccessError::Stale).as_ref().map(caller::refused)
         };
@@ -111,7 +111,7 @@ impl RequestHandler for Handler {
         self.0.client.get_or_init(|| self.0.shared.clients.add(session));
         self.0.is_of_kula.set(session.is_of_kula() || kula_fault::DrillMutant::DriversGetShortPages.is_planted());
         let Some(access) = &self.0.shared.parts.access else { return false };
-        let role = session.certificate.as_ref().and_then(|certificate| access.find(&certificate.name));
+        let role = role_of_certificate(access, session);
         role.map(|role| self.0.log_in_as(role, session.client.ip())).is_none()
     }
 
@@ -142,6 +142,10 @@ impl RequestHandler for Handler {
             }
         });
     }
+}
+
+fn role_of_certificate(access: &Access, session: &Session) -> Option<Arc<Principal>> {
+    access.find(&session.certificate.as_ref()?.name)
 }
 
 impl Drop for Handler {

@@ -164,8 +164,7 @@ impl Request {
                     && statement().ok().is_none_or(|it| it.plan.is_of_connecting())
             }
             Operation::Execute { id, .. } => {
-                let prepared = StatementId::try_from(&id[..]).ok().and_then(|id| self.shared().prepared(&id).ok()?);
-                prepared.is_some_and(|it| it.statement.plan.is_of_connecting())
+                self.find_prepared(id).is_some_and(|it| it.statement.plan.is_of_connecting())
             }
             Operation::Batch(_) => false,
         }
@@ -192,7 +191,6 @@ impl Request {
 
     /// The statements are looked up again, so that requests which succeed keep nothing for this case.
     fn refused_statements(&self, operation: &Operation) -> data_use::Refused {
-        let prepared = |id: &Bytes| self.shared().prepared(&StatementId::try_from(&id[..]).ok()?).ok()?;
         let in_use = self.keyspace.as_deref();
         let mut refused = data_use::Refused::default();
         match operation {
@@ -207,7 +205,7 @@ impl Request {
                 refused = data_use::Refused::named("PREPARE");
                 refused.add_text(text, keyspace.as_deref().or(in_use));
             }
-            Operation::Execute { id, .. } => prepared(id).iter().for_each(|it| refused.add(&it.statement)),
+            Operation::Execute { id, .. } => self.find_prepared(id).iter().for_each(|it| refused.add(&it.statement)),
             Operation::Batch(batch) => {
                 refused = data_use::Refused::named("BATCH");
                 for run in batch.statements.chunk_by(|one, other| one.statement == other.statement) {
@@ -216,7 +214,7 @@ impl Request {
                             refused.add_text(text, batch.options.keyspace.as_deref().or(in_use))
                         }
                         protocol::StatementId::Prepared(id) => {
-                            prepared(id).iter().for_each(|it| refused.add(&it.statement))
+                            self.find_prepared(id).iter().for_each(|it| refused.add(&it.statement))
                         }
                     }
                 }
@@ -307,6 +305,11 @@ impl Request {
         let prepared = self.shared().prepare(statement.known_as(|id| self.connection.has_missed(id)));
         self.connection.note_prepared(prepared.statement.id(), &prepared);
         Ok(QueryResult::Prepared(prepared.statement.prepared(self.version)))
+    }
+
+    /// As `prepared`, without noting a miss for the connection.
+    fn find_prepared(&self, id: &Bytes) -> Option<Arc<PreparedStatement>> {
+        self.shared().prepared(&StatementId::try_from(&id[..]).ok()?).ok()?
     }
 
     fn prepared(&self, id: &Bytes) -> Result<(StatementId, Arc<PreparedStatement>), ErrorMessage> {
