@@ -230,13 +230,7 @@ impl Command {
                 (delta, Changed::Type(ty))
             }
             Command::AlterType { keyspace, name, change } => {
-                let (delta, mut next) = (schema.alter_type(keyspace, name, change, now)?, schema.clone());
-                next.join(delta.clone());
-                // A claim from just before the upgrade was finalized holds no position against `AddField`.
-                if matches!(change, TypeChange::Add(_)) && ring.orders_schema_changes() && next == *schema {
-                    return Err(ChangeError::Impossible { problem: format!("type {name} has got a field meanwhile") });
-                }
-                (delta, Changed::Altered)
+                (schema.alter_type(keyspace, name, change, now)?, Changed::Altered)
             }
             Command::AddField { keyspace, name, field } => {
                 let change = TypeChange::Add(schema.claim_field(keyspace, name, field.clone())?);
@@ -478,7 +472,9 @@ mod tests {
         schema.join(schema.create_type(&keyspace, &name, vec![field("a")], Timestamp::MIN).unwrap().0);
         let change = TypeChange::Add(schema.claim_field(&keyspace, &name, field("b")).unwrap());
         let claimed = Command::AlterType { keyspace: keyspace.clone(), name: name.clone(), change };
-        assert!(claimed.delta(&schema, &ring, Timestamp::MIN).is_ok());
+        let mut completed = schema.clone();
+        completed.join(claimed.delta(&schema, &ring, Timestamp::MIN).unwrap().0);
+        assert!(claimed.delta(&completed, &ring, Timestamp::MIN).is_ok(), "another node has completed the claim");
         let added = Command::AddField { keyspace, name, field: field("c") };
         schema.join(added.delta(&schema, &ring, Timestamp::MIN).unwrap().0);
         assert!(claimed.delta(&schema, &ring, Timestamp::MIN).is_err());

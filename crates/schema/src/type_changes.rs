@@ -226,8 +226,14 @@ impl Schema {
             TypeChange::Add(claim) if claim.ty != definition.id || claim.position > present.fields.len() => {
                 return impossible(format!("type {name} was dropped and created again meanwhile"));
             }
-            // Another node has completed the same claim.
-            TypeChange::Add(claim) if claim.position < present.fields.len() => {}
+            // Another node has completed the same claim, unless a field without a claim has come first.
+            TypeChange::Add(claim) if claim.position < present.fields.len() => {
+                let is_same =
+                    |own: &Field| own.name == claim.field.name && own.ty.to_string() == claim.field.ty.to_string();
+                if !definition.fields().nth(claim.position).is_some_and(is_same) {
+                    return impossible(format!("type {name} has got another field meanwhile"));
+                }
+            }
             TypeChange::Add(claim) => definition.alterations.added.push(claim.field.clone()),
             TypeChange::Rename(renames) => {
                 let mut fields = present.fields.clone();
