@@ -6,6 +6,9 @@ use std::{cmp::Reverse, collections::BTreeSet, fmt, time::Duration};
 /// Number of suites that the summary names as the slowest.
 const SLOWEST: usize = 5;
 
+/// Characters of a panic that the summary repeats. The end of a log is often all that a CI server shows.
+const CAUSE_CHARACTERS: usize = 1_500;
+
 /// The result of one suite.
 pub struct Outcome {
     suite: String,
@@ -15,6 +18,8 @@ pub struct Outcome {
     deferred: usize,
     /// Names of the failed tests.
     failed: Vec<String>,
+    /// The messages of their panics.
+    causes: Vec<String>,
     /// Names of the tests that were skipped, wholly or in part, each with the reason.
     skipped: BTreeSet<(String, String)>,
 }
@@ -40,7 +45,13 @@ impl Outcome {
             line.strip_prefix("test result: ")?.split_once(" filtered out")?.0.rsplit(' ').next()?.parse().ok()
         };
         let deferred = printed.lines().filter_map(deferred_in).sum();
-        Outcome { suite, took, passed, deferred, failed, skipped: skips.chain(ignored).map(owned).collect() }
+        let cause = |output: &str| {
+            let panic = output.split_once(" panicked at ").map_or(output, |(_, panic)| panic);
+            let message = panic.split_once("\nstack backtrace:").map_or(panic, |(message, _)| message);
+            message.trim().chars().take(CAUSE_CHARACTERS).collect()
+        };
+        let causes = printed.split("\n---- ").skip(1).map(cause).collect();
+        Outcome { suite, took, passed, deferred, failed, causes, skipped: skips.chain(ignored).map(owned).collect() }
     }
 
     /// Fails the suite unless it has left out `listed` tests, so that a renamed test does not stay on the list.
@@ -81,7 +92,8 @@ impl fmt::Display for Summary {
         for Outcome { suite, took, .. } in slowest.into_iter().take(SLOWEST) {
             writeln!(f, "slowest {suite:<28} {:>4} s", took.as_secs())?;
         }
-        for Outcome { suite, failed, .. } in &self.0 {
+        for Outcome { suite, failed, causes, .. } in &self.0 {
+            causes.iter().try_for_each(|cause| writeln!(f, "panicked at {cause}"))?;
             failed.iter().try_for_each(|test| writeln!(f, "FAILED  {suite} {test}"))?;
         }
         let sum = |count: fn(&Outcome) -> usize| self.0.iter().map(count).sum::<usize>();
@@ -108,6 +120,14 @@ mod tests {
         let text = "skipped x c\n        slow\nskipped x m::b\n        needs root\n\
                     slowest x                               3 s\nFAILED  x d\n1 passed, 1 failed, 2 skipped";
         assert_eq!((summary.to_string().as_str(), summary.has_passed()), (text, false));
+    }
+
+    #[test]
+    fn a_summary_repeats_the_message_of_each_panic() {
+        let printed = "test d ... FAILED\n\nfailures:\n\n---- d stdout ----\nnoise\nthread 'd' panicked at d.rs:1:\nno row\n\
+                       stack backtrace:\n 0: main\n";
+        let summary = Summary(vec![Outcome::read("x".into(), printed, false, Duration::ZERO)]).to_string();
+        assert!(summary.contains("\npanicked at d.rs:1:\nno row\nFAILED  x d\n"), "{summary}");
     }
 
     #[test]
