@@ -36,6 +36,7 @@ LINES = {"token.ranges": "2", "range.deletes": "record", "truncates": "record", 
 def bad_settings(stack: Stack) -> None:
     step("bad settings are refused")
     run([KULA, "cert", "init", "--certs", str(stack.work / "other")])
+    stack.kula("keyspace", "alter", "kv", "--mode", "sloppy")
     for table, settings, expected in [
         ("lines", {}, "range.deletes: shop.lines has clustering columns"),
         ("no_cdc", {}, "K0430"),

@@ -60,7 +60,7 @@ impl Backup {
         let lacking_records = BTreeSet::from_iter(self.lacking_records().into_iter().map(of_log));
         for table in tables {
             let short = known.entry((&table.keyspace, self.has_lacks(table).then_some(table.id)));
-            let short = short.or_insert_with(|| self.short_of(Level::MeetsQuorums, table));
+            let short = short.or_insert_with(|| self.short_of(table));
             let names = |nodes: &[NodeId]| BTreeSet::from_iter(nodes.iter().map(|node| self.ring.name_of(*node)));
             let mut by_names = BTreeMap::<_, Vec<TokenSpan>>::new();
             if self.begun_in_archive(table).is_none() {
@@ -106,8 +106,8 @@ impl Backup {
         cut(&self.cut_at_lacks(table, ranges), &starts.collect())
     }
 
-    /// The ranges of a table in which the nodes with a whole snapshot do not give a level.
-    pub(crate) fn short_of(&self, level: Level, table: &Table) -> Short {
+    /// The ranges of a table in which the nodes with a whole snapshot do not meet every quorum.
+    fn short_of(&self, table: &Table) -> Short {
         let mut short = Short::new();
         // A keyspace that no ring has was created after the backup began.
         let Some(settings) = self.ring.settings(&table.keyspace) else { return short };
@@ -119,7 +119,7 @@ impl Backup {
                 snapshot => snapshot.is_some_and(|snapshot| snapshot.part.has_all_guests),
             };
             let holders = Holders::new(&self.ring, &replicas, settings.mode);
-            if !holders.have(level, None, &is_present) {
+            if !holders.have(Level::MeetsQuorums, None, &is_present) {
                 let mut missing = Vec::from_iter(holders.nodes(None).filter(|node| !is_present(*node)));
                 missing.sort_unstable();
                 short.entry(missing).or_default().push(range);

@@ -1,10 +1,10 @@
 //! The verdict on a backup, keyspace by keyspace (`docs/mechanism/backup.md`). Pure.
 //!
 //! A keyspace is *covered* if its tables have no gap. Any two absent nodes can hide a write of a sloppy keyspace, so in a large
-//! cluster such a keyspace is often not covered. If nothing shows that it was ever used, that gives only a note.
+//! cluster such a keyspace is often not covered.
 
 use crate::{Backup, Gap, Manifest};
-use kula_placement::{Level, Mode};
+use kula_placement::Mode;
 use kula_schema::Table;
 use kula_types::{Name, Set};
 use serde::{Deserialize, Serialize};
@@ -116,21 +116,10 @@ impl Backup {
 
     fn counted_among(&self, mut gaps: Vec<Gap>, tables: &[&Table]) -> Vec<Gap> {
         // An acknowledged batch is in its own tables, and an acknowledged field of a type is in the schema.
-        if !gaps.is_empty() && (tables[0].is_internal() || self.looks_unused(tables)) {
+        if !gaps.is_empty() && tables[0].is_internal() {
             gaps.retain(Gap::is_of_archive);
         }
         gaps
-    }
-
-    /// Whether a sloppy keyspace can have data only on absent nodes, although a replica of each range is here.
-    fn looks_unused(&self, tables: &[&Table]) -> bool {
-        self.is_sloppy(tables[0])
-            && self.used.as_ref().is_some_and(|used| !used.contains(&tables[0].keyspace))
-            && self.shortfalls(&tables[0].keyspace).all(|short| short.unused_since.is_some())
-            // Damaged SSTables and delivered guests are in no part, and may have been this keyspace's.
-            && !tables.iter().any(|table| self.has_lacks(table))
-            && self.nodes.iter().all(|snapshot| snapshot.part.has_all_guests)
-            && self.short_of(Level::One, tables[0]).is_empty()
     }
 
     fn is_sloppy(&self, table: &Table) -> bool {

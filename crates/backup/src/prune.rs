@@ -268,9 +268,11 @@ impl Repository {
         }
         clusters.iter().for_each(|(name, cluster)| by_cluster.entry(cluster).or_default().push(name.clone()));
         for names in by_cluster.into_values() {
-            let (going, mut staying): (Vec<_>, Vec<_>) = names.into_iter().partition(|name| removed.contains(name));
-            // An old backup that stays for one keyspace cannot take the place of newer ones.
-            staying.retain(|name| is_named || Some(name) > going.last());
+            // An old backup that stays for one keyspace can take the place of older ones, but not of newer ones.
+            let newest_removed = names.iter().rfind(|name| removed.contains(name)).cloned();
+            let is_old = |name: &BackupName| !is_named && Some(name) <= newest_removed.as_ref();
+            let (going, staying): (Vec<_>, Vec<_>) =
+                names.into_iter().partition(|name| removed.contains(name) || is_old(name));
             match survivors.spared(&going, &staying) {
                 Ok(Spared::Last(name)) => {
                     let newer = &going[going.partition_point(|it| *it <= name)..];
@@ -284,6 +286,7 @@ impl Repository {
                 Err(error) => return Err(error),
             }
         }
+        last.retain(|name| removed.contains(name));
         Ok(last)
     }
 

@@ -242,7 +242,8 @@ pub(crate) async fn abort_plan(front: &Front, head: &Head<'_>) -> Result<HttpRes
 
 pub(crate) async fn finalize_upgrade(front: &Front, head: &Head<'_>) -> Result<HttpResponse, Problem> {
     front.open()?;
-    Ok(answer::json(&front.operator.finalize_upgrade(head.change_timeout).await?))
+    front.operator.finalize_upgrade(head.change_timeout).await?;
+    Ok(answer::json(&front.operator.upgrade_plan()))
 }
 
 pub(crate) async fn recover_ring(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {

@@ -70,7 +70,7 @@ async fn dispatch(front: &Front, route: Route<'_>, request: Request<'_>) -> Resu
         Route::Task { task, steer } => admin::steer_task(front, &task, steer).await,
         Route::OkToStop => stopping::ok_to_stop(front, query).await,
         Route::CountsAsReplica => stopping::counts_as_replica(front).await,
-        Route::Upgrade => Ok(answer::json(&front.operator.upgrade())),
+        Route::Upgrade => Ok(answer::json(&front.operator.upgrade_plan())),
         Route::FinalizeUpgrade => admin::finalize_upgrade(front, request.head).await,
         Route::Plan if *method == Method::POST => admin::plan_change(front, request).await,
         Route::Plan => Ok(answer::json(&front.operator.plan().await)),

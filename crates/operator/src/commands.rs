@@ -112,7 +112,12 @@ impl CreateTable {
         let name = checked_name(&self.name)?;
         let kind = self.kind.as_deref().map_or(Ok(TableKind::Lww), str::parse);
         let kind = kind.map_err(|_| setting("kind", "kind is causal, lww, counter, set, flag, map or cart"))?;
-        Ok(TableDefinition::simple(name, kind, checked_options(&self.options.unwrap_or_default())?))
+        let options = checked_options(&self.options.unwrap_or_default())?;
+        Ok(TableDefinition::simple(
+            name,
+            kind,
+            if kind == TableKind::Lww { options.with_default_grace() } else { options },
+        ))
     }
 }
 

@@ -92,7 +92,7 @@ pub use tasks::{
     MissingNode, SnapshotView, Snapshots, StartTask, StartedTask, TaskControl, TaskOutcome, TaskView, Tasks,
 };
 pub use tombstone::{TombstoneView, TombstoneWithSeal};
-pub use upgrade::{NodeFormat, UpgradeView};
+pub use upgrade::{NodeFormat, UpgradePlan, UpgradeView};
 pub use verdict::Level;
 
 /// A change for `Operator::change_schema`.

@@ -697,6 +697,7 @@ impl Operator {
             | Response::Digest { .. }
             | Response::Range(_)
             | Response::Candidates(_)
+            | Response::Aged(..)
             | Response::Sealed(_)
             | Response::OtherSeals(_) => {
                 Err(OperatorError::Internal { what: "a read was not answered with data".into() })

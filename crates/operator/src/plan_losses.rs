@@ -60,13 +60,10 @@ impl Operator {
         let (absent, mut losses) = (absent(ring, next, |node| answering.contains(&node)), Vec::new());
         for keyspace in used {
             let (fewer, hidden) = (fewer_copies(ring, next, keyspace), sloppy_quorum(ring, keyspace, &absent));
-            if fewer.is_none() && hidden.is_none() {
-                continue;
+            if fewer.is_some() && self.may_have_data(ring, keyspace, answering.clone(), deadline).await {
+                losses.extend(fewer);
             }
-            let has_data = self.may_have_data(ring, keyspace, answering.clone(), deadline).await;
-            losses.extend(fewer.filter(|_| has_data));
-            // Every cluster has the built-in keyspace, which would otherwise stand in the way of replacing any dead rack.
-            losses.extend(hidden.filter(|_| has_data || keyspace.as_str() != kula_ring::BUILT_IN));
+            losses.extend(hidden);
         }
         losses
     }

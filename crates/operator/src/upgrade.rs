@@ -1,13 +1,15 @@
 //! The cluster format beside the formats that the members' releases know, and the end of an upgrade (`docs/operate/upgrade.md`).
 
-use crate::{Operator, OperatorError};
+use crate::{AlterKeyspace, Operator, OperatorError};
+use kula_catalog::Command;
 use kula_gossip::PeerView;
-use kula_placement::{Ring, RingNode, StagedChange, form::FORMAT_NEWEST};
-use kula_ring::RingChange;
+use kula_placement::{Mode, Ring, RingNode, StagedChange, form::FORMAT_NEWEST};
+use kula_ring::{BUILT_IN, RingChange};
+use kula_schema::{Schema, Table, TableChange, TableKind, TableOptions};
 use serde::Serialize;
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
-/// The answer to `GET /v1/upgrade`.
+/// The answer to `GET /v1/upgrade`, without the defaults that finalizing changes.
 #[derive(Clone, Debug, Serialize)]
 pub struct UpgradeView {
     /// The format that all members write.
@@ -16,6 +18,18 @@ pub struct UpgradeView {
     pub format_newest: u8,
     /// Members, and nodes whose join is planned, by name.
     pub nodes: Vec<NodeFormat>,
+}
+
+/// The answer to `GET /v1/upgrade`.
+#[doc(hidden)]
+#[derive(Clone, Debug, Serialize)]
+pub struct UpgradePlan {
+    #[serde(flatten)]
+    pub view: UpgradeView,
+    /// Whether finalizing makes the built-in keyspace strict.
+    pub makes_kv_strict: bool,
+    /// The tables to which finalizing gives the default `gc_grace_seconds`, each with its keyspace.
+    pub gives_grace_to: Vec<String>,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -45,15 +59,44 @@ impl Operator {
         self.upgrade_of(&self.parts().ring.load())
     }
 
-    /// Raises the cluster format to the newest one. Afterwards no member can go back to an older release.
+    #[doc(hidden)]
+    pub fn upgrade_plan(&self) -> UpgradePlan {
+        let (ring, schema) = (self.parts().ring.load(), self.parts().schema.load());
+        // The ring can keep the settings of a dropped keyspace.
+        let is_sloppy = schema.keyspace(BUILT_IN).is_some()
+            && ring.keyspaces.iter().any(|(name, it)| name.as_str() == BUILT_IN && it.mode == Mode::Sloppy);
+        UpgradePlan {
+            view: self.upgrade_of(&ring),
+            makes_kv_strict: is_sloppy && !ring.has_strict_default(),
+            gives_grace_to: lacking_grace(&schema).map(|table| format!("{}.{}", table.keyspace, table.name)).collect(),
+        }
+    }
+
+    /// Raises the cluster format to the newest one. Afterwards no member can go back to an older release. The built-in
+    /// keyspace and the tables without a grace get the defaults of a new cluster.
     ///
     /// Fails with `UpgradeUnfinished`, and changes nothing, while a node is away or runs an older release.
     pub async fn finalize_upgrade(&self, timeout: Duration) -> Result<UpgradeView, OperatorError> {
-        let ring = self.parts().ring.load();
-        let view = self.upgrade_of(&ring);
+        let UpgradePlan { view, makes_kv_strict, .. } = self.upgrade_plan();
         if view.format < view.format_newest {
             view.check_finalize()?;
+            // The keyspace comes first, because under the new format a sloppy one is the operator's choice.
+            if makes_kv_strict {
+                let strict = AlterKeyspace { mode: Some(Mode::Strict.to_string()), ..AlterKeyspace::default() };
+                self.alter_keyspace(BUILT_IN, strict, timeout).await?;
+            }
+            let ring = self.parts().ring.load();
+            self.upgrade_of(&ring).check_finalize()?;
             self.change_ring(RingChange::RaiseFormat { format: FORMAT_NEWEST, version: ring.version }, timeout).await?;
+        }
+        // The oldest formats take no grace. A finalizing that fails here is completed by the next.
+        for table in lacking_grace(&self.parts().schema.load()) {
+            let (keyspace, name) = (table.keyspace.clone(), table.name.clone());
+            let change = TableChange::Options(TableOptions::default().with_default_grace());
+            match self.submit(Command::AlterTable { keyspace, name, change, masks: Vec::new() }, timeout).await {
+                Ok(()) | Err(OperatorError::NotEverywhere { .. } | OperatorError::UnknownTable { .. }) => {}
+                Err(error) => return Err(error),
+            }
         }
         Ok(self.upgrade())
     }
@@ -74,6 +117,15 @@ impl Operator {
         let format_newest = nodes.iter().filter_map(|node| node.format_newest).fold(FORMAT_NEWEST, u8::max);
         UpgradeView { format: ring.format, format_newest, nodes }
     }
+}
+
+/// The users' tables without a grace. A table whose name another has taken is left out, because a command would reach that one.
+fn lacking_grace(schema: &Schema) -> impl Iterator<Item = &Arc<Table>> {
+    let has_name =
+        |table: &Table| schema.resolve(table.keyspace.as_str(), table.name.as_str()).is_ok_and(|it| it.id == table.id);
+    let lacks_grace =
+        |table: &Table| table.kind == TableKind::Lww && !table.is_internal() && !table.options.has_grace();
+    schema.tables().filter(move |table| lacks_grace(table) && has_name(table))
 }
 
 #[cfg(test)]

@@ -23,6 +23,16 @@ impl Ring {
         self.format >= 8
     }
 
+    /// Whether replicas keep the snapshot of a partition for a page, and tell the age of its last write.
+    pub fn isolates_pages(&self) -> bool {
+        self.format >= 8
+    }
+
+    /// Whether the built-in keyspace is sloppy only if an operator has chosen that.
+    pub fn has_strict_default(&self) -> bool {
+        self.format >= 8
+    }
+
     /// Whether the identity file has the generations of the shards, so that a start notices one that went back.
     pub fn records_shards(&self) -> bool {
         self.format >= 8

@@ -13,7 +13,7 @@ use kula_disk::{
 };
 use kula_fault::{Mutant, planted};
 use kula_placement::{
-    KeyspaceSettings, Mode, Partitioner, Ring, RingContextKey, RingFacts, RingNode, Secret, TransferError,
+    KeyspaceSettings, Partitioner, Ring, RingContextKey, RingFacts, RingNode, Secret, TransferError,
     form::{FORMAT_IMPLIED, FORMAT_NEWEST, RingForm},
 };
 use kula_types::{ClusterId, Name, NodeId};
@@ -117,9 +117,7 @@ pub(crate) fn first(
         Ok(name) => name,
         Err(error) => panic!("{BUILT_IN}: {error}"),
     };
-    // Sloppy quorums keep this keyspace writable while owners are down. Its table loses nothing by that, because it
-    // keeps concurrent writes as siblings.
-    facts.keyspaces.insert(built_in, KeyspaceSettings { mode: Mode::Sloppy, ..KeyspaceSettings::default() });
+    facts.keyspaces.insert(built_in, KeyspaceSettings::default());
     Ok(Ring::new(facts)?)
 }
 

@@ -36,7 +36,7 @@ pub enum OptionError {
     #[error("the table option {option} is not there yet")]
     NotThereYet { option: String },
     #[error(
-        "there is no table option {option:?}; options are scaling, window, compression, lww_collapse, cdc and audit"
+        "there is no table option {option:?}; options are scaling, window, compression, lww_collapse, gc_grace_seconds, cdc and audit"
     )]
     Unknown { option: String },
     #[error("{accepts}")]
@@ -84,7 +84,10 @@ impl TableOptions {
                 "window" => options.window = Some(parsed(value)?),
                 "compression" => options.compression = Some(parsed(value)?),
                 "lww_collapse" => options.lww_collapse = Some(parsed(value)?),
-                CDC => options.set_cql(CDC, value)?,
+                "gc_grace_seconds" if !value.parse::<i32>().is_ok_and(|seconds| seconds >= 0) => {
+                    return Err(OptionError::Value { accepts: format!("gc_grace_seconds is 0 to {}", i32::MAX) });
+                }
+                CDC | "gc_grace_seconds" => options.set_cql(option, value)?,
                 "audit" => options.set_cql(AUDIT.name, &format!("'{}'", value.parse::<Audit>()?))?,
                 "default_ttl" => return Err(OptionError::NotThereYet { option: option.into() }),
                 _ => return Err(OptionError::Unknown { option: option.chars().take(48).collect() }),
@@ -177,6 +180,11 @@ impl OptionRegisters {
     /// The least time for which a tombstone is kept.
     pub fn grace(&self) -> Duration {
         Duration::from_secs(self.cql(&GRACE).and_then(|seconds| seconds.parse().ok()).unwrap_or(0))
+    }
+
+    /// Whether a grace was ever given. Earlier releases have created tables without one.
+    pub fn has_grace(&self) -> bool {
+        self.cql.contains_key(GRACE.name)
     }
 
     /// The time of the change that set `cdc = true`; None if the table's changes are not logged.

@@ -428,7 +428,9 @@ async fn make(handles: &Handles, rf: u32, read_repair: ReadRepair) -> Result<(),
     };
     handles.operator.create_keyspace(keyspace, timeout).await?;
     for (name, kind) in [(REGISTERS, "lww"), (BUCKET, "causal")] {
-        let command = CreateTable { name: name.into(), kind: Some(kind.into()), options: None };
+        // Without a grace, tombstones are purged within a run.
+        let options = (kind == "lww").then(|| [("gc_grace_seconds".to_owned(), 0.into())].into());
+        let command = CreateTable { name: name.into(), kind: Some(kind.into()), options };
         handles.operator.create_table(KEYSPACE, command, timeout).await?;
     }
     Ok(())

@@ -77,11 +77,6 @@ impl Logs {
         self.recent.can_hide_write(&self.lacking(), 0)
     }
 
-    /// As `must_advance`, for a sloppy keyspace with three copies. Any two nodes can be its quorum.
-    pub fn must_advance_if_sloppy(&self) -> bool {
-        self.down.is_empty() || (&self.lacking() | &self.down).len() < 2
-    }
-
     /// Whether marks must advance, unless the reader reports a gap.
     pub fn must_advance(&self) -> bool {
         self.down.is_empty() || !self.recent.can_hide_write(&(&self.lacking() | &self.down), 0)

@@ -28,8 +28,8 @@ fn work_on_a_keyspace_does_not_miss_a_node_of_a_data_centre_without_its_replicas
     script(&cql, "CREATE TABLE a.t (k int PRIMARY KEY, v int); INSERT INTO a.t (k) VALUES (1) USING TIMESTAMP 5");
     cluster.kill(3);
     cluster.wait_down(3);
-    let made = json_of(&mut backup(&n1, "create --to", &store_in(&sandboxes.home)));
-    assert_eq!(made["not_covered"], json!(["kv", "system_distributed"]));
+    let (code, said) = run(&mut backup(&n1, "create --to", &store_in(&sandboxes.home)));
+    assert!(code == Some(3) && said.contains("kv.default: tokens") && !said.contains("a.t: tokens"), "{said}");
     let task = json_of(&mut kula(&n1, "repair a.t"))["id"].take();
     let lines = [format!("task watch {}", task.as_str().unwrap()), "repair kv.default".into()];
     assert_eq!(lines.map(|line| run(&mut kula(&n1, &line)).0), [Some(0), Some(3)]);
@@ -52,15 +52,17 @@ fn a_strict_keyspace_is_backed_up_and_restored_without_a_rack_whose_nodes_are_th
     assert_eq!(n1.get("/healthz/serving").status, 200);
 
     let made = json_of(&mut backup(&n1, "create --to", &store));
-    assert_eq!((&made["gaps"], &made["not_covered"]), (&json!([]), &json!(["kv"])));
+    assert_eq!((&made["gaps"], &made["not_covered"]), (&json!([]), &json!([])));
     let restore = |line: &str| backup(&n1, &format!("restore --table {line} --from"), &store);
-    fails_with(&mut restore("kv.default --as old"), &["--accept-loss"]);
     fails_with(&mut restore("a.v"), &["K0402", "a.t"]);
     fails_with(&mut restore("a.c --as v"), &["K0406", "view"]);
     fails_with(&mut kula(&n1, "backup archive --keyspace nope"), &["K0401"]);
 
-    write(&n1, "PUT", "/kv/kv/default/key", &[], "value");
+    // A sloppy keyspace is short even while it looks empty, because its only writes may be on the absent rack.
+    assert_eq!(run(&mut kula(&n1, "keyspace alter kv --mode sloppy")).0, Some(0));
     assert_eq!(run(&mut backup(&n1, "create --to", &store)).0, Some(3));
+    fails_with(&mut restore("kv.default --as old"), &["--accept-loss"]);
+    write(&n1, "PUT", "/kv/kv/default/key", &[], "value");
     assert_eq!(json_of(&mut restore("a.c --as old"))["partitions"], 20);
     let other = Sandbox::new("backup_racks_new");
     let new = Node::start(&other, &[]);
@@ -73,7 +75,7 @@ fn a_strict_keyspace_is_backed_up_and_restored_without_a_rack_whose_nodes_are_th
         cluster.spawn(number);
         let name = format!("n{number}");
         wait_for("the new directory to be noticed", HANG, || plan(&n1)["replaceable"] == json!([name]));
-        // The sloppy keyspace kv is in use now, and both nodes of the rack could have acknowledged a write to it.
+        // Both nodes of the rack could have acknowledged a write to the sloppy keyspace.
         let commit = if number == rack[0] { commit_accepting_loss } else { commit };
         commit(&n1, &[json!({ "change": "replace", "node": name })]);
         wait_moved(&n1);

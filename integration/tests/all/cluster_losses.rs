@@ -90,7 +90,7 @@ fn a_keyspace_with_data_goes_below_its_factor_only_with_consent() {
 }
 
 #[test]
-fn a_dead_rack_is_removed_without_consent_unless_a_sloppy_keyspace_is_in_use() {
+fn a_dead_rack_is_removed_without_consent_unless_a_keyspace_is_sloppy() {
     let sandboxes = Sandboxes::new("losses_rack", 5);
     let mut cluster = start(&sandboxes, &["node.rack=a", "node.rack=b", "node.rack=b", "node.rack=c", "node.rack=c"]);
     let first = Client::clone(cluster.node(1));

@@ -42,6 +42,7 @@ fn write(client: &Client, method: &str, key: &str, level: &str) {
 
 fn fill(client: &Client) {
     TABLES.into_iter().for_each(|table| client.make_table("shop", table, table));
+    client.remove_grace("shop.lww");
     keys("stays").chain(keys("deleted")).for_each(|key| write(client, "PUT", &key, "all"));
 }
 
@@ -146,6 +147,7 @@ fn an_import_goes_on_after_the_seal_has_passed_its_beginning() {
     let sandbox = Sandbox::new("cluster_seal_import");
     let node = Node::start(&sandbox, SETTINGS);
     node.make_table("shop", "lww", "lww");
+    node.remove_grace("shop.lww");
     let arguments = ["--at", &node.url(), "import", "-", "-t", "shop.lww", "--format", "jsonl", "--key", "id"];
     let mut import = Command::new(kula).args(arguments).stdin(Stdio::piped()).spawn().unwrap();
     let mut input = import.stdin.take().unwrap();

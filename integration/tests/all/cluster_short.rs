@@ -34,6 +34,7 @@ const SETTINGS: &[&str] = &[
 
 fn write_sealed(cluster: &Cluster<'_>) -> Rows {
     cluster.node(1).make_table("t", "lww", "lww");
+    cluster.node(1).remove_grace("t.lww");
     // Restores and transfers run at a low priority, and get little CPU beside the other tests.
     let rows = write_bulk_of(cluster.node(1), 2_000);
     for _ in 0..3 {

@@ -37,6 +37,7 @@ fn a_flipped_bit_and_a_missing_row_in_sealed_data_are_mended_though_nobody_reads
     let settings = Vec::from_iter(settings.split(' ').flat_map(|setting| ["--set", setting]));
     let mut cluster = Cluster::start_with(&sandboxes, &settings);
     cluster.node(1).make_table("shop", "orders", "lww");
+    cluster.node(1).remove_grace("shop.orders");
     let value = "v".repeat(2_000);
     (0..200).for_each(|key| {
         assert_eq!(cluster.node(1).at_level("all").put(&format!("/kv/shop/orders/k{key}"), &value).status, 204)

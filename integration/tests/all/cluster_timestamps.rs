@@ -188,7 +188,7 @@ fn the_python_driver_gets_cassandras_results_from_a_sealed_table_of_the_last_rel
         assert!(cql.query(text).unwrap_err().to_string().contains(words), "{text}");
     }
     assert!(cluster.node(1).kula(&["upgrade", "finalize"]).status.success());
-    assert!(cql.rows("DESCRIBE TABLE s.old").unwrap().concat().concat().contains("gc_grace_seconds = 0"));
+    assert!(cql.rows("DESCRIBE TABLE s.old").unwrap().concat().concat().contains("gc_grace_seconds = 864000"));
     cql.query("ALTER TABLE s.old WITH gc_grace_seconds = 3600").unwrap();
     create(&cql, "new", "");
     wait_rounds(cluster.node(1), "new", 2);

@@ -110,7 +110,7 @@ fn options_of_a_table_are_set_shown_and_refused_by_name() {
     for (option, status, what) in [
         ("window", 2, "K=V"),
         ("window=soon", 1, "such as 1h or 7d, or none"),
-        ("colour=red", 1, "options are scaling, window, compression, lww_collapse, cdc and audit"),
+        ("colour=red", 1, "options are scaling, window, compression, lww_collapse, gc_grace_seconds, cdc and audit"),
         ("default_ttl=1h", 2, "is not there yet"),
     ] {
         let refused = node.kula(&["table", "alter", "kv.events", "--option", option]);

@@ -86,6 +86,7 @@ fn damaged_votes_are_replaced_by_new_ones() {
 fn fallbacks_take_ordinary_writes_and_cast_no_vote() {
     let sandboxes = Sandboxes::new("votes_fallbacks", 4);
     let mut cluster = Cluster::start(&sandboxes);
+    assert!(cluster.node(1).kula(&["keyspace", "alter", "kv", "--mode", "sloppy"]).status.success());
     let key = (0..)
         .map(|number| format!("{KEY}{number}"))
         .find(|key| !cluster.node(1).at_level("all").put(key, "v").header("kula-acked-by").contains("n1"));

@@ -331,6 +331,12 @@ impl Client {
         assert!(created.status < 300, "{}", created.text());
     }
 
+    /// Lets the next seal purge the tombstones of a table, which is named with its keyspace.
+    pub fn remove_grace(&self, table: &str) {
+        let altered = self.kula(&["table", "alter", table, "--option", "gc_grace_seconds=0"]);
+        assert!(altered.status.success(), "{altered:?}");
+    }
+
     /// The command line against this node.
     pub fn kula(&self, arguments: &[&str]) -> Output {
         let timeout = ["--timeout=60s"].into_iter().filter(|_| !arguments.contains(&"--timeout"));

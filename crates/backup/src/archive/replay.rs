@@ -241,13 +241,9 @@ impl Backup {
     /// The shortfalls of a table's keyspace, without the gaps from before the table began.
     pub(crate) fn shortfalls_of(&self, table: &Table) -> impl Iterator<Item = Shortfall> {
         let begun = self.begun_in_archive(table);
-        self.shortfalls(&table.keyspace).filter(move |it| it.complete_until.is_some() || it.lost_until >= begun)
-    }
-
-    /// The ways in which the logs that the archive has read may lack writes to a keyspace after this backup.
-    pub(crate) fn shortfalls(&self, keyspace: &Name) -> impl Iterator<Item = Shortfall> {
         let all = self.replay.iter().flat_map(|replay| &replay.short);
-        all.filter(move |(name, _)| name == keyspace).map(|(_, short)| *short)
+        let of_keyspace = all.filter(|(name, _)| *name == table.keyspace).map(|(_, short)| *short);
+        of_keyspace.filter(move |it| it.complete_until.is_some() || it.lost_until >= begun)
     }
 
     /// Adds the archive up to the marks of an order, if it has any, with their schema and roles. Reads no writes yet.
@@ -303,7 +299,6 @@ impl Backup {
         shortfalls.retain_mut(|(_, short)| {
             short.complete_until.take_if(|until| *until >= cut.complete_until);
             short.lost_until.take_if(|until| *until < base.began);
-            short.unused_since.take_if(|since| *since > base.began);
             short.complete_until.or(short.lost_until).is_some()
         });
         let (archive, chunks) = (Arc::new(archive), paths.concat());

@@ -86,35 +86,13 @@ fn fleet() -> Fleet {
 }
 
 #[test]
-fn an_unused_sloppy_keyspace_and_the_batch_log_give_only_a_note_and_stay_uncovered() {
+fn a_sloppy_keyspace_is_short_even_without_data_and_the_batch_log_gives_only_a_note() {
     let fleet = fleet().with_keyspace("system_distributed", 1);
     let backup = fleet.back_up(&nth(1), RACK, &["shop", "system_distributed"]);
-    assert_eq!((backup.gaps(), backup.noted()), (vec![], ["kv", "system_distributed"].map(named).into()));
-    assert!(backup.fills_cluster() && !backup.gaps_of([&*table()]).is_empty());
+    assert_eq!((backup.gaps(), backup.noted()), (backup.gaps_of([&*table()]), vec![named("system_distributed")]));
+    assert!(backup.fills_cluster() && !backup.gaps().is_empty());
     let manifest = fleet.repository.manifest(&nth(1)).unwrap().unwrap();
-    assert!(manifest.is_complete && manifest.covers(&named("shop")) && !manifest.covers(&named("kv")));
-}
-
-#[test]
-fn any_sign_of_use_makes_a_sloppy_keyspace_short_and_the_strict_one_is_still_restored() {
-    let is_short = |backup: Backup| !backup.gaps().is_empty() && backup.noted().is_empty() && backup.fills_cluster();
-    assert!(is_short(fleet().back_up(&nth(1), RACK, &["kv"])));
-    for format in [5, 6] {
-        let fleet = fleet().with_format(format);
-        assert_eq!(fleet.back_up(&nth(1), &[], &["kv"]).manifest().coverage.is_some(), format == 6);
-        let fleet = fleet.with_format(6);
-        fleet.back_up(&nth(2), &[], &[]);
-        assert_eq!(fleet.prune(1).removed, [nth(1)]);
-        assert!(is_short(fleet.back_up(&nth(3), RACK, &[])), "a pruned backup of format {format} had data");
-    }
-    let mut truncated = fleet();
-    truncated.schema.join(truncated.schema.truncate_table(&named("kv"), &named("default"), at(2)).unwrap().0);
-    assert!(is_short(truncated.back_up(&nth(1), RACK, &[])));
-    for is_guest in [false, true] {
-        let mut damaged = fleet().back_up(&nth(1), RACK, &[]);
-        damaged.nodes[0].part.lacks(table().id, is_guest, TokenSpan { first: TOKEN, last: TOKEN });
-        assert!(is_short(damaged));
-    }
+    assert!(!manifest.is_complete && manifest.covers(&named("shop")) && !manifest.covers(&named("kv")));
 }
 
 #[test]
@@ -150,8 +128,8 @@ fn each_verdict_follows_from_the_replicas_that_are_down() {
         let worst = backup.ranges().into_iter().map(down_of).max().unwrap();
         let states = backup.nodes.iter().map(|it| (it.node, Default::default())).collect();
         let takes_table = table_members(&fleet.ring, &states, &fleet.ring.keyspaces[&named("kv")]).is_ok();
-        assert_eq!([backup.gaps().is_empty(), backup.fills_cluster(), takes_table], [worst < 2; 3], "{down:?}");
-        assert_eq!(backup.noted() == [named("kv")], down.len() >= 2 && worst < 3, "{down:?}");
+        assert_eq!([backup.fills_cluster(), takes_table], [worst < 2; 2], "{down:?}");
+        assert_eq!((backup.gaps().is_empty(), backup.noted()), (down.len() < 2, vec![]), "{down:?}");
     }
 }
 

@@ -524,8 +524,7 @@ pub enum Table {
     },
 }
 
-const OPTION: &str =
-    "Set an option: scaling, window, compression, lww_collapse, cdc or audit; --help says what each takes";
+const OPTION: &str = "Set an option: scaling, window, compression, lww_collapse, gc_grace_seconds, cdc or audit; --help says what each takes";
 const OPTIONS: &str = "Set an option; may be given several times
 
 scaling=T2..T32   merge files when so many gather: cheap writes (default T4)
@@ -534,6 +533,7 @@ window=SPAN       keep data of each hour, day, .. in files of its own, as in win
 window=none       no window (the default)
 compression=lz4|zstd|none|default   default: what storage.compression of each node says
 lww_collapse=on   a put past a key's 64 siblings replaces them all, unseen (default off: it is refused)
+gc_grace_seconds=N   least time for which a tombstone of an lww table hides older timestamps (default 864000)
 cdc=true|false    log the table's writes for kula changes (default false)
 audit=LEVEL       record none, writes or all of the table's requests (default none)";
 

@@ -77,7 +77,10 @@ pub fn table(command: &Table, global: &Global) -> Result<Verdict, Failure> {
             let path = table_path(name)?;
             let altered = client.expect("PATCH", &path, JSON, object(options).to_string().as_bytes())?;
             let altered = altered.json(&client.at)?;
-            shown(global, &altered, || format!("altered table {name}: {}", words(&altered["options"])));
+            // The answer has the grace among the options of CQL, which are too many to show.
+            let grace = object(options)["gc_grace_seconds"].as_str().map(|it| format!(" gc_grace_seconds={it}"));
+            let grace = grace.unwrap_or_default();
+            shown(global, &altered, || format!("altered table {name}: {}{grace}", words(&altered["options"])));
         }
         Table::Restore(command) => return super::backup::table::from_snapshot(command, global),
         Table::Drop { name } => {

@@ -12,17 +12,56 @@ use serde_json::{Value, json};
 pub fn run(command: &Upgrade, global: &Global) -> Result<Verdict, Failure> {
     let client = Client::new(global)?;
     let view = match command {
-        Upgrade::Status => client.expect("GET", "/v1/upgrade", &[], b"")?.json(&client.at)?,
-        Upgrade::Finalize => {
-            confirm(global, "Finish the upgrade, so that no node can go back to an older release")?;
-            client.post_json("/v1/upgrade/finalize", &json!({}))?
-        }
+        Upgrade::Status => status(&client)?,
+        Upgrade::Finalize => finalize(&client, global)?,
     };
     match global.output {
         Output::Json => outln!("{view}"),
         Output::Human => outln!("{}", page(&view)),
     }
     Ok(Verdict::Ok)
+}
+
+fn status(client: &Client) -> Result<Value, Failure> {
+    client.expect("GET", "/v1/upgrade", &[], b"")?.json(&client.at)
+}
+
+fn finalize(client: &Client, global: &Global) -> Result<Value, Failure> {
+    let before = match status(client) {
+        // A role may have the permission to finalize without the one to monitor.
+        Err(Failure::Problem(problem)) if problem["status"] == 403 => {
+            errln!("note: finalizing may change defaults, which `kula upgrade status` shows to a role with MONITOR");
+            Value::Null
+        }
+        view => view?,
+    };
+    changes(&before).for_each(|change| errln!("note: {change}"));
+    confirm(global, "Finish the upgrade, so that no node can go back to an older release")?;
+    // Each table takes one change of the schema, so thousands of them take longer than one request may.
+    let mut left = lacking_grace(&before).count();
+    loop {
+        match client.post_json("/v1/upgrade/finalize", &json!({})) {
+            Ok(view) => return Ok(view),
+            Err(failure) => match status(client).map(|view| lacking_grace(&view).count()) {
+                Ok(now) if now < left => left = now,
+                _ => return Err(failure),
+            },
+        }
+    }
+}
+
+fn lacking_grace(view: &Value) -> impl Iterator<Item = &str> {
+    view["gives_grace_to"].as_array().into_iter().flatten().filter_map(Value::as_str)
+}
+
+/// The defaults that finalizing changes, each with the way back.
+fn changes(view: &Value) -> impl Iterator<Item = String> {
+    let strict = (view["makes_kv_strict"] == true).then(|| {
+        "finalizing will make the keyspace kv strict; the way back, afterwards: kula keyspace alter kv --mode sloppy".to_owned()
+    });
+    strict.into_iter().chain(lacking_grace(view).map(str::escape_debug).map(|table| {
+        format!("finalizing will keep the tombstones of {table} for ten days; the way back: kula table alter {table} --option gc_grace_seconds=0")
+    }))
 }
 
 fn page(view: &Value) -> String {
@@ -41,5 +80,6 @@ fn page(view: &Value) -> String {
         vec![name, known(node).map_or_else(|| "not up".into(), |format| format.to_string())]
     };
     let table = print::table(&["NODE", "KNOWS FORMAT"], nodes.iter().map(row).collect::<Vec<_>>());
-    format!("the cluster writes format {}; {state}\n{table}", view["format"])
+    let notes = String::from_iter(changes(view).map(|change| format!("note: {change}\n")));
+    format!("{notes}the cluster writes format {}; {state}\n{table}", view["format"])
 }

@@ -103,6 +103,8 @@ pub struct KnownState<'a> {
     pub promised: &'a Partition,
     /// The ledger of the read's witness, which takes part beside any owners.
     pub witness: &'a Partition,
+    /// The writes of which other rows of the answer show a part, and that must be seen whole.
+    pub seen: Vec<&'a Partition>,
     /// The writes that came after a tombstone's grace.
     pub late: &'a BTreeSet<Key>,
     /// Owners that took part for certain.
@@ -114,7 +116,22 @@ pub struct KnownState<'a> {
     pub latest: Timestamp,
 }
 
-impl KnownState<'_> {
+impl<'a> KnownState<'a> {
+    /// The writes of which an answer shows a value, except those that may have reached a replica in part.
+    pub fn seen_in(&self, answer: &Partition, copied: &BTreeSet<Key>) -> Vec<&'a Partition> {
+        let rows = answer.rows.keys().map(At::Row).chain([At::Statics]);
+        let values = rows.flat_map(|at| at.shown(&[answer], self.now).into_iter().map(move |value| (at, value)));
+        let values = Vec::from_iter(values.filter(|(_, (_, value))| !copied.contains(&value.key)));
+        let is_seen =
+            |write: &&Partition| values.iter().any(|(at, (register, value))| at.value(write, *register) == Some(value));
+        self.sent
+            .iter()
+            .map(|sent| &sent.delta)
+            .filter(|write| write.rows.len() > 1 || !write.ranges.is_empty())
+            .filter(is_seen)
+            .collect()
+    }
+
     /// Judges one row of an answer, or its absence. Answers the operations whose values it shows.
     ///
     /// There must be `need` owners whose ledgers, together with the whole writes of the values that are shown, hide none of
@@ -140,7 +157,8 @@ impl KnownState<'_> {
                 self.promised,
                 self.witness,
             ]);
-            let least: Vec<&Partition> = ledgers.chain(writes.iter().map(|write| &write.delta)).collect();
+            let least: Vec<&Partition> =
+                ledgers.chain(writes.iter().map(|write| &write.delta)).chain(self.seen.iter().copied()).collect();
             match self.explain(at, &shown, &least, columns) {
                 Ok(()) => return Ok(writes.iter().map(|write| write.operation).collect()),
                 Err(why) => whys.push(why),

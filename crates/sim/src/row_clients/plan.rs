@@ -278,6 +278,7 @@ fn is_hunted_with_rows(mutant: Mutant) -> bool {
             | Mutant::WideStreamedInPart
             | Mutant::LimitCountsDeleted
             | Mutant::PageSkipsRow
+            | Mutant::PageOfSeveralMoments
             | Mutant::PageRepeatsRow
             | Mutant::ReversedSliceLosesEnd
             | Mutant::SlicesNotReversed

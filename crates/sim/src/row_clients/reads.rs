@@ -129,6 +129,7 @@ impl<S> OperationState<S> {
             ledgers: &expectation.ledgers,
             sealed_tombstones: if expectation.is_void { none } else { &expectation.sealed_tombstones },
             promised: if self.is_of_quorum(world) { &expectation.promised } else { none },
+            seen: Vec::new(),
             late: &state.late.keys,
             need: if is_known { self.owners_met.min(owners.len()) } else { 0 },
             sent: &state.mutations,
@@ -309,7 +310,11 @@ impl RowClients {
             return if answer.is_empty() { Ok(()) } else { Err("it shows a key that nobody wrote".into()) };
         };
         let none = Partition::default();
-        let truth = going.known(world, (expectation, state), &none, covered.now);
+        let mut truth = going.known(world, (expectation, state), &none, covered.now);
+        // A replica that has lost data, or whose owners have changed, may have a part of any write.
+        if truth.need > 0 {
+            truth.seen = truth.seen_in(answer, &state.copied);
+        }
         let rows: BTreeSet<&ClusteringKey> = state.sent.rows.keys().chain(answer.rows.keys()).collect();
         let rows = rows.into_iter().filter(|row| (covered.has_row)(row)).map(At::Row);
         for at in rows.chain(covered.has_statics.then_some(At::Statics)) {

@@ -92,17 +92,9 @@ fn restore(drill: &mut Drill, index: usize, accepts_loss: bool) -> Outcome<bool>
     let ended = &job.ended;
     let has_stand_in = stand_in::is_used(drill, &chosen, ended)?;
     let is_short = ended.is(3) && !is_sure;
-    // A sloppy keyspace that is short does not keep a strict one from its restore, unless damage may be the cause.
-    let with_tables = chosen.keyspace.as_ref().filter(|it| !it.tables.is_empty());
-    let needs_flag =
-        with_tables.map_or(Known::Yes, |it| backup::copies(drill, &chosen).coverage(it.replication).is_short);
-    let is_refused = is_short
-        && !accepts_loss
-        && match needs_flag {
-            Known::No if backup::damage(drill, &chosen) == Known::No => false,
-            Known::No | Known::Perhaps => !Definitions::read(drill.node())?.has_keyspace,
-            Known::Yes => true,
-        };
+    let has_tables = chosen.keyspace.as_ref().is_some_and(|it| !it.tables.is_empty());
+    let needs_flag = !has_tables || coverage.is_short == Known::Yes;
+    let is_refused = is_short && !accepts_loss && (needs_flag || !Definitions::read(drill.node())?.has_keyspace);
     // Without its manifest, a backup that lacks copies cannot be told from one that was never finished.
     let may_be_unfinished = backup::copies(drill, &chosen).lacks_manifest && !is_sure && !accepts_loss;
     if is_refused || (may_be_unfinished && ended.is_refusal("K0750")) || (ended.is(1) && coverage.may_be_gone) {

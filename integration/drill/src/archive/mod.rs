@@ -47,9 +47,6 @@ pub struct Archive {
     /// because a follower may be killed before it has stored the end of that log.
     for_marks: Logs,
     for_gaps: Logs,
-    /// The logs for the sloppy keyspace `kv`, whose own time stands still while the marks go on, and its gaps so far.
-    for_kv: Logs,
-    gaps_of_kv: usize,
 }
 
 /// The facts in the names of a chunk and its volume (`docs/format/archive.md`).
@@ -95,7 +92,7 @@ pub fn take_turn(drill: &mut Drill, seed: u64, step: u64) -> Outcome {
         0 => {
             drill.tell("the followers are killed");
             drill.archive().followers.clear();
-            (drill.archive().gaps, drill.archive().gaps_of_kv) = (0, 0);
+            drill.archive().gaps = 0;
             drill.count("archive: followers killed");
         }
         1 if drill.archive().followers.len() == 1 => {
@@ -188,15 +185,9 @@ pub fn close(drill: &mut Drill, seed: u64, step: u64) -> Outcome {
 /// Turns the archive on, and makes its first backup.
 fn begin(drill: &mut Drill) -> Outcome {
     let started = drill.archive().started;
-    let [for_marks, for_gaps, for_kv] = [&drill.cluster; 3].map(Logs::begin);
-    drill.archive = Some(Archive {
-        cluster: Some(drill.cluster.number),
-        started,
-        for_marks,
-        for_gaps,
-        for_kv,
-        ..Archive::default()
-    });
+    let [for_marks, for_gaps] = [&drill.cluster; 2].map(Logs::begin);
+    drill.archive =
+        Some(Archive { cluster: Some(drill.cluster.number), started, for_marks, for_gaps, ..Archive::default() });
     drill.succeed("backup archive --all")?;
     start_follower(drill);
     settle(drill)?;
@@ -226,17 +217,9 @@ fn look(drill: &mut Drill) -> Outcome {
     names.into_iter().for_each(|name| _ = archive.bases.entry(name).or_insert((now(), before.clone())));
     archive.for_marks.look(&drill.cluster, &keyspaces, !archive.followers.is_empty());
     archive.for_gaps.look(&drill.cluster, &[&keyspaces[..], &[BUILT_IN]].concat(), false);
-    archive.for_kv.look(&drill.cluster, &[BUILT_IN], false);
-    let count = |words| archive.followers.iter().map(|it| it.printed().matches(words).count()).sum::<usize>();
-    let (gaps, of_kv) = (count("GAP"), count("keyspace kv has a GAP"));
-    let new = gaps.saturating_sub(std::mem::replace(&mut archive.gaps, gaps));
-    let new_of_kv = of_kv.saturating_sub(std::mem::replace(&mut archive.gaps_of_kv, of_kv));
-    let has_gap = new > 0;
-    let is_excused = archive.for_gaps.may_have_gap() || (new == new_of_kv && archive.for_kv.may_have_gap());
-    let has_wrong_gap = has_gap && !is_excused;
-    if let Some(chunk) = chunk.as_ref().filter(|_| archive.for_kv.must_advance_if_sloppy()) {
-        archive.for_kv.take_mark(chunk.complete_until);
-    }
+    let gaps = archive.followers.iter().map(|it| it.printed().matches("GAP").count()).sum();
+    let has_gap = gaps > std::mem::replace(&mut archive.gaps, gaps);
+    let has_wrong_gap = has_gap && !archive.for_gaps.may_have_gap();
     for logs in [&mut archive.for_marks, &mut archive.for_gaps] {
         if has_gap {
             logs.begin_again();

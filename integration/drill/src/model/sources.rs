@@ -3,7 +3,7 @@
 use super::{
     Known,
     keyspace::{Keyspace, Table},
-    ring::{BUILT_IN, DATACENTRES, Names, Replication, Ring},
+    ring::{BUILT_IN, Names, Replication, Ring},
 };
 use std::collections::BTreeSet;
 
@@ -95,17 +95,9 @@ impl Copies {
         Coverage { is_short: own.is_short.min(has_tables).max(self.is_short_of_kv()), ..own }
     }
 
-    /// The sloppy keyspace `kv` never has data here. That is only a note while the manifest says so and each range has an owner's copy.
+    /// The keyspace `kv` has no data here, so only absent nodes make it short.
     fn is_short_of_kv(&self) -> Known {
-        let missing = &self.lost | &self.doubtful;
-        let replicas = (0..DATACENTRES.len()).map(|dc| self.ring.replicas_in(BUILT_IN, dc));
-        let replicas = Vec::from_iter(replicas.filter(|it| !it.0.is_empty()));
-        let lacks_owner = |absent: &Names| replicas.iter().all(|it| !it.keep_copies(absent, 0));
-        // Any two nodes may have been the fallbacks of a write.
-        let may_lack_write = missing.len() > 1 || replicas.iter().any(|it| it.can_hide_write(&missing, 0));
-        Known::of(
-            lacks_owner(&missing) || (self.lacks_manifest && may_lack_write),
-            replicas.len() == 1 && lacks_owner(&self.lost),
-        )
+        let replicas = self.ring.replicas(BUILT_IN);
+        Known::of(replicas.can_hide_write(&(&self.lost | &self.doubtful), 0), replicas.can_hide_write(&self.lost, 0))
     }
 }

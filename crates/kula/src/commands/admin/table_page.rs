@@ -58,7 +58,7 @@ fn indexes(indexes: &[Value]) -> Option<String> {
     (!indexes.is_empty()).then(|| print::table(&head, indexes.iter().map(row).collect()))
 }
 
-/// The options that somebody has set. The grace is always among them, because its default depends on how the table was made.
+/// The options that somebody has set. The grace is always among them, because its default depends on the kind and the age of the table.
 fn cql_options(options: &Value) -> Vec<String> {
     let default = |name: &str| match name {
         "comment" => Some("''"),

@@ -43,11 +43,7 @@ pub fn of_backup(backup: &Backup, done: &str, mut facts: Value, global: &Global)
         of_unread(&manifest.absent);
     }
     for keyspace in backup.noted() {
-        let why = if kula_operator::SYSTEM_KEYSPACES.contains(&keyspace.as_str()) {
-            "it holds only the nodes' own records, such as traces and unfinished batches"
-        } else {
-            "it is sloppy and looks unused, but a write that only the absent nodes have would be missing"
-        };
+        let why = "it holds only the nodes' own records, such as traces and unfinished batches";
         errln!("note: keyspace {keyspace} is not covered: {why}");
     }
     if manifest.bytes == 0 && backup.cut().is_none() {
