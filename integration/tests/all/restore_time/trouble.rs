@@ -186,7 +186,10 @@ fn a_large_restore_without_the_follower_costs_other_tables_no_time_and_says_what
     drop(follower);
 
     put_orders(&cql, 0..10, "in the break");
-    let (before, within) = (orders(&cql, "orders"), time_between());
+    // The last mark before the break is near this time too, and lacks the orders.
+    let within = humantime::format_rfc3339_micros(SystemTime::now() + Duration::from_secs(1)).to_string();
+    let before = orders(&cql, "orders");
+    time_between();
     script(&cql, "DELETE FROM shop.orders WHERE k = 1");
     let said = succeeds(&mut command("restore --table shop.big --as scratch --from"));
     assert!(said.contains("GAP in shop.scratch"), "{said}");

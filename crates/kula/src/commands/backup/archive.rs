@@ -20,6 +20,8 @@ use std::{
 const ROUTE: &str = "/v1/backups/archive";
 /// The most by which a mark lies before the time that was asked for, on a healthy cluster.
 const EARLY_MAX: Duration = Duration::from_secs(2);
+/// The distance between two marks of a follower's break, with the allowance for clocks.
+const MARKS_APART: Duration = Duration::from_millis(750);
 
 #[derive(Deserialize)]
 pub struct Setting {
@@ -235,8 +237,17 @@ pub fn verify(repository: &Repository, after: Option<&Backup>, cluster: Option<C
 
 /// Whether a restore cannot promise the seconds just before the time that was asked for.
 pub fn is_early(source: &Backup, goal: &Goal) -> bool {
+    ends_before(source, goal, EARLY_MAX)
+}
+
+/// Whether a later mark may lie before the time that was asked for.
+pub fn may_skip_a_mark(source: &Backup, goal: &Goal) -> bool {
+    ends_before(source, goal, MARKS_APART)
+}
+
+fn ends_before(source: &Backup, goal: &Goal, by: Duration) -> bool {
     let Goal::Time(asked, _) = goal else { return false };
-    source.cut().is_some_and(|cut| cut.complete_until.saturating_add(EARLY_MAX) < *asked)
+    source.cut().is_some_and(|cut| cut.complete_until.saturating_add(by) < *asked)
 }
 
 pub fn warn_if_early(source: &Backup, goal: &Goal) {

@@ -1,6 +1,9 @@
 //! The search for a source that gives a restore's whole result, before the command refuses or accepts a loss (ADR 0068).
 
-use super::{archive::is_early, follow, outcome};
+use super::{
+    archive::{is_early, may_skip_a_mark},
+    follow, outcome,
+};
 use crate::client::{Client, Failure};
 use kula_backup::{Alternatives, Backup, BackupError, Finding, Goal, Report, Repository, shown_time, words};
 use kula_operator::codes;
@@ -37,8 +40,9 @@ impl Search<'_> {
     ) -> Result<Chosen, Failure> {
         let error = match usual {
             Err(error) if error.is_damage() || matches!(error, BackupError::NotRestorable { .. }) => error,
-            Ok(usual) if self.table.is_some() && is_early(&usual, &goal) => {
-                let is_better = |it: &Backup| !is_early(it, &goal) && self.is_whole(it);
+            Ok(usual) if self.table.is_some() && may_skip_a_mark(&usual, &goal) => {
+                let end = |it: &Backup| it.cut().map(|cut| cut.complete_until);
+                let is_better = |it: &Backup| end(it) > end(&usual) && !is_early(it, &goal) && self.is_whole(it);
                 let others = self.alternatives(&goal, Some(usual.cluster()))?;
                 let better = others.map_or(Ok(None), |mut others| others.find(&is_better))?;
                 return Ok(Chosen { backup: better.unwrap_or(usual), goal });
