@@ -37,6 +37,8 @@ pub struct Table {
     /// Lifetime of values that are written without one of their own (`default_time_to_live`).
     pub default_ttl: Option<Duration>,
     pub(crate) indexes: Vec<TableIndex>,
+    /// The name and the key of each materialized view.
+    pub(crate) views: Vec<(Arc<str>, kula_index::ViewKey)>,
     /// By position in `columns`.
     pub(crate) masks: Map<usize, ColumnMask>,
     /// Whether the clustering key has a decimal, so that rows have a hidden cell with its scales.
@@ -174,6 +176,7 @@ impl Table {
             clustering,
             default_ttl,
             indexes: Vec::new(),
+            views: Vec::new(),
             masks: Map::default(),
             partition_columns,
             positions,
@@ -262,7 +265,9 @@ impl Table {
         let masks = stored.masks().filter_map(|(column, mask)| {
             Some((position(column)?, ColumnMask::of(mask, stored.name_and_type(column)?.1)))
         });
-        Table { indexes: indexes.collect(), masks: masks.collect(), ..table }
+        let views =
+            stored.views().map(|(name, view)| (name.as_str().into(), stored.view_key(view, Partitioner::function_of)));
+        Table { indexes: indexes.collect(), views: views.collect(), masks: masks.collect(), ..table }
     }
 }
 

@@ -18,6 +18,9 @@ use std::ops::{Bound, Range};
 pub(crate) const UNORDERED: u8 = 0xfd;
 pub(crate) const ORDERED: u8 = 0xfe;
 
+/// Bytes up to which a key is surely within the limits of length.
+const SHORT_BYTES: usize = 1_024;
+
 /// The way from a row of a table to its key in one view.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -146,6 +149,13 @@ impl ViewKey {
         Ok(Some((key, clustering_key(&self.clustering_columns, &values(&self.clustering))?)))
     }
 
+    /// Whether the view would lack a row because its key there passes the limits of length.
+    #[doc(hidden)]
+    pub fn is_too_long(&self, key: &PartitionKey, row: &[u8], cell: &[u8]) -> bool {
+        key.as_bytes().len() + row.len() + cell.len() > SHORT_BYTES
+            && matches!(self.place(key, row, cell), Err(ValueError::KeyLength { .. } | ValueError::StoredLength { .. }))
+    }
+
     /// Writes the clustering key of `place` for a view that `keeps_partitions`, without an allocation. False if the row has no
     /// place, or if `may_begin` rejects the first columns of its key. `values` is scratch memory.
     #[doc(hidden)]
@@ -156,8 +166,6 @@ impl ViewKey {
         values: &mut ClusteringValues,
         out: &mut Vec<u8>,
     ) -> bool {
-        /// Bytes up to which a key is surely within the limits of length.
-        const SHORT_BYTES: usize = 1_024;
         let mut is_read = false;
         out.clear();
         for (part, column) in self.clustering.iter().zip(&self.clustering_columns) {

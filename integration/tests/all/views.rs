@@ -134,3 +134,38 @@ fn a_view_and_a_search_by_codes_are_right_on_more_nodes_than_replicas_with_one_t
     assert_eq!(numbers(&cql, "SELECT player FROM game.by_level WHERE level = 'low'"), Vec::from_iter((0..200).rev()));
     assert_eq!(numbers(&cql, "SELECT k FROM game.spots ORDER BY v ANN OF [0, -1] LIMIT 40"), Vec::from_iter(0..40));
 }
+
+#[test]
+fn a_write_that_a_view_could_not_show_is_refused() {
+    let sandbox = Sandbox::new("views_long_keys");
+    let node = Node::start(&sandbox, &[]);
+    let cql = crate::columns::cql(&node);
+    script(&cql, &SCHEMA.replace(": 3", ": 1"));
+    script(&cql, "CREATE TABLE game.t (k text, c text, v blob, w int, PRIMARY KEY (k, c))");
+    let view = |name: &str, column: &str, key: &str| {
+        let known = format!("k IS NOT NULL AND c IS NOT NULL{column}");
+        format!("CREATE MATERIALIZED VIEW game.{name} AS SELECT * FROM game.t WHERE {known} PRIMARY KEY ({key})")
+    };
+    script(&cql, &view("by_v", " AND v IS NOT NULL", "k, v, c"));
+    script(&cql, &view("by_both", "", "(c, k)"));
+    let (zeros, ones, half) = ("00".repeat(40_000), "01".repeat(40_000), "x".repeat(40_000));
+    let update = |value: &str, c: &str| format!("UPDATE game.t SET v = 0x{value} WHERE k = 'k' AND c = '{c}'");
+    for (statement, view) in [
+        (update(&"01".repeat(70_000), "c"), "by_v"),
+        (update(&zeros, "c"), "by_v"),
+        (update(&ones, &half), "by_v"),
+        (update(&zeros, "c") + " IF v = null", "by_v"),
+        (format!("BEGIN BATCH {}; {} APPLY BATCH", update("01", "b"), update(&zeros, "c")), "by_v"),
+        (format!("INSERT INTO game.t JSON '{{\"k\": \"k\", \"c\": \"c\", \"v\": \"0x{zeros}\"}}'"), "by_v"),
+        (format!("INSERT INTO game.t (k, c) VALUES ('{half}', '{half}')"), "by_both"),
+        (format!("UPDATE game.t SET w = 1 WHERE k = '{half}' AND c = '{half}'"), "by_both"),
+    ] {
+        let error = cql.query(&statement).unwrap_err().to_string();
+        assert!(error.contains(&format!("in the view {view} would pass 64 KiB")), "{error}");
+    }
+    cql.query(&format!("DELETE w FROM game.t WHERE k = '{half}' AND c = '{half}'")).unwrap();
+    cql.query(&update(&ones, "c")).unwrap();
+    for table in ["t", "by_v", "by_both"] {
+        assert_eq!(numbers(&cql, &format!("SELECT count(*) FROM game.{table}")), [1]);
+    }
+}

@@ -11,7 +11,6 @@ use kula_lattice::{Partition, RowView};
 use kula_placement::Partitioner;
 use kula_schema::{CqlOption, IndexDefinition, Table, View};
 use kula_types::{ClusteringKey, ColumnId, DecoratedKey, Name, Timestamp};
-use kula_values::ValueError;
 
 /// The word with which the option `extensions` records `COMPACT STORAGE`.
 const COMPACT: &str = "kula.compact_storage";
@@ -78,8 +77,7 @@ impl Rules {
         }
         let is_too_long = |view: &ViewKey| {
             let cell = view.cell().map_or(Some(&[][..]), |column| values(row, column).next());
-            let place = cell.map(|cell| view.place(&key.key, at.as_bytes(), cell));
-            matches!(place, Some(Err(ValueError::KeyLength { .. } | ValueError::StoredLength { .. })))
+            cell.is_some_and(|cell| view.is_too_long(&key.key, at.as_bytes(), cell))
         };
         let of_view = self.views.iter().find(|(_, view)| is_too_long(view));
         of_view

@@ -281,7 +281,7 @@ impl Step {
             check_count(key_count.saturating_mul(changes.len() - first))?;
             let mut bytes = if changes.len() > first { key.as_bytes().len() } else { 0 };
             for RowChange { action, .. } in &changes[first..] {
-                super::indexed::check(&self.table, action)?;
+                super::indexed::check(&self.table, key, action)?;
                 let size = size(action);
                 count_bytes(plan_bytes, size + key.as_bytes().len())?;
                 bytes += size;
