@@ -8,7 +8,7 @@ pub const NAME_BYTES_MAX: usize = 255;
 pub(crate) const PLAIN_NAME_BYTES_MAX: usize = 64;
 
 /// Bytes of a password. A generated passphrase is far shorter.
-pub const PASSWORD_BYTES_MAX: usize = 1_024;
+pub const PASSWORD_BYTES_MAX: usize = 4_096;
 
 /// Roles that exist at a time. Each change indexes all of them again.
 pub const ROLES_MAX: usize = 4_096;

@@ -156,6 +156,14 @@ mod tests {
     }
 
     #[test]
+    fn a_long_password_of_cassandra_matches_by_its_first_72_bytes() {
+        let long = Password::new(&[b'x'; 1_500]).unwrap();
+        let mut hash = PasswordHash { function: Function::Bcrypt { cost: 4 }, salt: [1; 16], hash: [0; 32] };
+        hash.hash = hash.compute(&Password::new(&[b'x'; 72]).unwrap()).unwrap();
+        assert!(hash.matches(&long));
+    }
+
+    #[test]
     fn another_form_or_a_cost_out_of_bounds_is_refused_without_the_text() {
         let changes = [("$2a", "$2x"), ("$2a", "$6"), ("$10", "$15"), ("$10", "$03"), ("$10", "$+9"), ("Njm", "Nj")];
         let more = [("Njm", "Njmm"), ("Beu", "Bü"), ("Lkj", "L=j"), ("$2a", " $2a")];

@@ -150,10 +150,17 @@ fn resource_of(name: &str, roles: &BTreeSet<&str>, target: &Target) -> Result<St
     let (keyspace, table) = data.split_once('/').map_or((data, None), |(keyspace, table)| (keyspace, Some(table)));
     match keyspace {
         "system_traces" => {}
+        "system_distributed" if matches!(table, None | Some("*" | "view_build_status")) => {}
+        "system" | "system_schema" | "system_virtual_schema" => {
+            return Err("in Kula, every role may read that keyspace");
+        }
         "system_auth" => return Err("in Kula, a role reads that keyspace with DESCRIBE on ALL ROLES"),
         "system_views" => return Err("in Kula, a role reads that keyspace with the permission MONITOR"),
-        _ if !target.data.contains(if table == Some("*") { keyspace } else { data }) => {
+        _ if keyspace != "system_distributed" && !target.data.contains(keyspace) => {
             return Err("the target lacks it; --roles adds the grant when that keyspace is copied");
+        }
+        _ if table != Some("*") && !target.data.contains(data) => {
+            return Err("the target has no such table; a view needs no grant, because those on its table apply");
         }
         _ => {}
     }
@@ -247,6 +254,17 @@ mod tests {
         );
         let listed = Vec::from_iter(outcome.differences.iter().filter_map(|it| it.split(' ').nth(2)));
         assert_eq!(listed, ["admin", "writers", "nested", "roles/admin"]);
+    }
+
+    #[test]
+    fn only_a_grant_in_a_missing_keyspace_waits_for_its_copy() {
+        let target = Target { data: ["shop".into()].into(), ..Target::default() };
+        let reason = |name: &str| resource_of(name, &BTreeSet::new(), &target).err().unwrap_or_default();
+        assert!(reason("data/other/t").contains("when that keyspace is copied"));
+        assert!(reason("data/shop/by_name").contains("a view needs no grant"));
+        assert!(reason("data/system/local").contains("every role may read"));
+        assert!(reason("data/system_distributed/repair_history").contains("no such table"));
+        assert_eq!(reason("data/system_distributed"), "");
     }
 
     #[test]
