@@ -17,7 +17,7 @@ use kula_placement::{
     Datacentre, KeyspaceSettings, Partitioner, ReadRepair, Ring, RingContextKey, RingFacts, RingNode, Secret,
 };
 use kula_replica::{
-    Fence, RangePage, ReplicaError, ReplicaOp, ReplicaRead, Response, Wanted, limits::BODIES_BYTES_MAX,
+    AsOf, Fence, RangePage, ReplicaError, ReplicaOp, ReplicaRead, Response, Wanted, limits::BODIES_BYTES_MAX,
 };
 use kula_schema::{Schema, Table, TableDefinition, TableKind, TableOptions};
 use kula_types::{
@@ -265,6 +265,7 @@ pub(crate) struct Double {
     pub wide: BTreeSet<PartitionKey>,
     /// Bytes of values that fit one answer, if a test sets it.
     pub bodies_max: Option<usize>,
+    pub snapshots: BTreeMap<u64, Partition>,
 }
 
 impl Double {
@@ -305,6 +306,7 @@ impl Double {
                     slice,
                     slices,
                     columns,
+                    as_of,
                     ..
                 }),
                 None,
@@ -313,8 +315,18 @@ impl Double {
                 let places: Vec<_> = if of_guests { self.guests.values().collect() } else { vec![&self.partitions] };
                 let mut partition = Partition::default();
                 for held in places.into_iter().filter_map(|held| held.get(&(*table, key.clone()))) {
-                    partition.join(held.clone().clip(slice));
+                    partition.join(held.clone());
                 }
+                match as_of {
+                    Some(AsOf::Snapshot(number)) => {
+                        partition = self.snapshots.get(number).cloned().ok_or(refusal("overloaded"))?;
+                    }
+                    Some(AsOf::SnapshotIfCut(number) | AsOf::NewSnapshot(number)) => {
+                        self.snapshots.insert(*number, partition.clone());
+                    }
+                    None => {}
+                }
+                partition = partition.clip(slice);
                 if let Some(slices) = slices {
                     partition = slices.clip(partition);
                 }
@@ -330,6 +342,9 @@ impl Double {
                         let mut page = SlicePage { partition, covers: slice.clone() };
                         let rows = limit.rows.min(self.page_max.unwrap_or(usize::MAX));
                         page.trim(SliceLimit { rows, ..*limit });
+                        if let Some(AsOf::SnapshotIfCut(number)) = as_of.filter(|_| page.covers == *slice) {
+                            self.snapshots.remove(&number);
+                        }
                         if *digests_page { Response::Digest { digest: page.digest() } } else { Response::Page(page) }
                     }
                     Wanted::Digest => Response::Digest { digest: partition.digest(None) },
@@ -446,6 +461,7 @@ impl Coordinator {
     /// The first page of a table's rows.
     pub fn scan_rows(&mut self, table: Arc<Table>) -> (u64, Vec<Effect>) {
         let scan = RowsScan {
+            isolation: Default::default(),
             table,
             from: ScanPosition::From(Token::MIN),
             through: Token::MAX,

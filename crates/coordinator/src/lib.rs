@@ -20,6 +20,7 @@ mod fixture;
 mod forward;
 mod holdings;
 mod inbox;
+mod isolation;
 mod level;
 pub mod limits;
 #[cfg(test)]
@@ -66,6 +67,8 @@ pub use cancellation::Cancellation;
 pub use config::{ConfigError, CoordinatorConfig, RetryBudget};
 pub use error::{Applied, CoordinatorError};
 pub use events::Operation;
+#[doc(hidden)]
+pub use isolation::{Isolation, Snapshot};
 pub use messages::{
     Change, ClientDate, Counted, Delta, DeltaKind, IndexSearch, KeyRead, KeyWrite, KeysScan, ReadAnswer, ReadForm,
     RowSelection, RowsAnswer, RowsScan, ScanAnswer, ScanEntry, ScanPosition, ScanRowsAnswer, SearchAnswer, Timing,

@@ -80,6 +80,12 @@ pub(crate) const ANSWER_RANGES_BYTES: usize = 256 << 10;
 /// Rows, deleted ones included, and bytes that a read asks an owner for at once. A replica serves no more.
 pub const ROWS_PAGE_MAX: usize = 10_000;
 pub const ROWS_PAGE_BYTES_MAX: usize = 1 << 20;
+/// Wanted rows from which the first request asks for a snapshot. A smaller page that comes too short is cheap to read again.
+pub(crate) const SNAPSHOT_ROWS_MIN: usize = 1_000;
+/// Time after which a write that one replica has is taken to be at the others, unless they have missed it.
+pub(crate) const WRITE_SPREADS_WITHIN: Duration = Duration::from_secs(1);
+/// Times that a read begins again because a replica of its snapshot has failed.
+pub(crate) const SNAPSHOT_LOSSES_MAX: u32 = 2;
 /// Bytes of the bounds of the slices that one request to a replica names.
 pub(crate) const SLICES_BYTES_MAX: usize = 1 << 20;
 /// Time before the oldest difference from which a read of some columns fetches the others. Writes that are under way during

@@ -183,6 +183,8 @@ pub struct KeyRead {
     pub wants_reports: bool,
     /// For rows, which may take many pages of the replicas.
     pub cancellation: crate::Cancellation,
+    /// For rows.
+    pub isolation: crate::Isolation,
 }
 
 /// The part of a partition that a read wants, with the reply for an answer of that form.
@@ -210,6 +212,7 @@ impl KeyRead {
             columns: None,
             takes_turns: true,
             cancellation: Default::default(),
+            isolation: Default::default(),
             wants_reports: true,
             tombstones: Tombstones::Dropped,
         }
@@ -246,11 +249,16 @@ pub struct Counted<T> {
     pub page: T,
     /// The tombstones that the read has passed; 0 without `Tombstones::Counted`.
     pub tombstones: usize,
+    /// The snapshot for the rest of the last partition, if the read's `Isolation` asks for one. From cluster format 8 on.
+    pub snapshot: Option<Arc<crate::Snapshot>>,
+    /// For `Isolation::wants_last_write`: a time of this node after which the replicas that answered took no write of the
+    /// partition. Replicas that differ count as just written. From cluster format 8 on.
+    pub last_write: Option<Mono>,
 }
 
 impl<T> Counted<T> {
     pub fn new(page: T, tombstones: usize) -> Self {
-        Counted { page, tombstones }
+        Counted { page, tombstones, snapshot: None, last_write: None }
     }
 }
 
@@ -396,6 +404,8 @@ pub struct RowsScan {
     pub is_of_own_copy: bool,
     /// As in `KeyRead`, for the rows of wide partitions.
     pub columns: Option<kula_lattice::Columns>,
+    /// A reader that wants more than `rows_max` may get more, because a narrow partition is not cut for it.
+    pub isolation: crate::Isolation,
     pub cancellation: crate::Cancellation,
     pub reply: Reply<Result<Counted<ScanRowsAnswer>, CoordinatorError>>,
 }
@@ -420,6 +430,7 @@ impl RowsScan {
             bytes_max: usize::MAX,
             has_statics: false,
             is_of_own_copy: false,
+            isolation: Default::default(),
             columns: None,
             cancellation: Default::default(),
             consistency,

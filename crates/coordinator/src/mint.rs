@@ -17,6 +17,7 @@ pub(crate) struct Minter {
     /// By ring partition: the last sequence minted for it.
     partitions: Vec<u64>,
     keys: Chains,
+    snapshots: u64,
 }
 
 /// A new mutation id, with links to earlier ones of the same actor.
@@ -31,7 +32,7 @@ pub(crate) struct Minted {
 
 impl Minter {
     pub fn new(actor: Actor) -> Self {
-        Minter { actor, last: 0, partitions: Vec::new(), keys: Chains::new(REMEMBERED_KEYS) }
+        Minter { actor, last: 0, partitions: Vec::new(), keys: Chains::new(REMEMBERED_KEYS), snapshots: 0 }
     }
 
     /// Whether a new actor is needed, because the 40 bits of sequences are nearly used up.
@@ -68,6 +69,12 @@ impl Minter {
     pub fn mint_repair(&mut self) -> (Dot, u64) {
         let before = self.last;
         (self.next(0), before)
+    }
+
+    /// The number of a replica's snapshot. The odd factor keeps the numbers of different actors far apart.
+    pub fn mint_snapshot(&mut self) -> u64 {
+        self.snapshots += 1;
+        self.actor.0.wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(self.snapshots)
     }
 
     fn next(&mut self, epoch: u32) -> Dot {

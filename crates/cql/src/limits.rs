@@ -38,6 +38,10 @@ pub const FILTERED_READ_ROWS_MIN: usize = 128;
 pub const REJECTED_ROWS_MAX: usize = 50_000;
 /// Reads that each go on where another one stopped, after which a short page ends with what it has, for the same reason.
 pub const CONTINUED_READS_MAX: usize = 32;
+/// Tries of a page that trust the candidates of an index or a view. Later ones read the candidates' partitions whole.
+pub(crate) const SEARCHING_TRIES_MAX: usize = 2;
+/// Tries of a page in all. The last one fails if a replica of its snapshot does.
+pub(crate) const PAGE_TRIES_MAX: usize = SEARCHING_TRIES_MAX + 2;
 /// Partitions of an `IN` list that are read at the same time, if each has at most one row to give.
 pub const READS_AT_ONCE: usize = 16;
 /// Partitions of one statement or batch that are written, or lists that are read, at once. More could fill the coordinator's

@@ -193,6 +193,8 @@ list! {
         LimitCountsDeleted,
         /// A full page is continued after the rows that were read, not after those that it shows.
         PageSkipsRow,
+        /// A page that needs several answers of the replicas reads each from their present state.
+        PageOfSeveralMoments,
         /// A page is continued at its last row, not after it.
         PageRepeatsRow,
         /// A slice that is read backwards lacks the row at its lower bound.

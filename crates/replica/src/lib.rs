@@ -35,7 +35,10 @@ pub use adoption::{Adopt, AdoptionRefused, AdoptionTerms, adopt_all};
 pub use copies::logs_changes;
 pub use error::ReplicaError;
 pub use guest::GuestWrite;
-pub use kula_storage::{RangePage, engine::SearchSpan};
+pub use kula_storage::{
+    RangePage,
+    engine::{AsOf, SearchSpan},
+};
 pub use messages::{
     Fence, Origin, ReplicaBatch, ReplicaOp, ReplicaRead, ReplicaRequest, Response, ResponseReply, Wanted,
 };

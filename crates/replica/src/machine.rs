@@ -6,7 +6,7 @@
 //! mutation that is malformed or belongs to another shard.
 
 use crate::{
-    ReplicaError,
+    AsOf, ReplicaError,
     copies::{self, Compared},
     guest::{GuestWrite, KnownEpochs, join_pages},
     limits,
@@ -25,7 +25,10 @@ use kula_placement::Ring;
 use kula_schema::{Schema, Table};
 use kula_storage::{MustShow, ShardRead, ShardWrite, StorageError};
 use kula_types::{DecoratedKey, Key, Mono, NodeId, Overload, SealVersion, TableId, Token};
-use std::sync::Arc;
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 /// Inputs of a step: the machine itself reads no clock and no shared state.
 #[derive(Clone, Copy)]
@@ -234,11 +237,13 @@ impl Machine {
     fn serve_read(
         &self,
         view: View<'_>,
-        // The time of visibility is the coordinator's business: whole partitions go back to it.
-        ReplicaRead { of_guests, table, key, slice, slices, wanted, digests_page, columns, sealed, now: _ }: ReplicaRead,
+        asked: ReplicaRead,
         reply: ResponseReply,
         effects: &mut Effects,
     ) -> Result<(), (ResponseReply, ReplicaError)> {
+        // The time of visibility is the coordinator's business: whole partitions go back to it.
+        let ReplicaRead { of_guests, table, key, slice, slices, wanted, digests_page, columns, sealed, as_of, .. } =
+            asked;
         let token = view.ring.token(&key);
         let checked = self.check_shard(token).and_then(|()| match table {
             // The nodes write it by themselves, and no schema has it.
@@ -250,15 +255,19 @@ impl Machine {
             Err(refusal) => return Err((reply, refusal)),
         };
         let unknown = of_schema.and_then(|table| seal::unknown_to_read(table, token, sealed?));
-        if let Some(own) = unknown.filter(|_| view.ring.forgets_history()) {
+        // A snapshot is purged as it was under the seal of its first read.
+        if let Some(own) = unknown.filter(|_| view.ring.forgets_history() && !matches!(as_of, Some(AsOf::Snapshot(_))))
+        {
             effects.told.push((reply, Response::Sealed(own)));
             return Ok(());
         }
         let (key, limit) = (DecoratedKey::new(token, key), limit_of(&wanted));
+        let age = asked.wants_age.then(Arc::default);
+        let reply = if let Some(age) = &age { aged(Arc::clone(age), reply) } else { reply };
         let reply = read(wanted, digests_page, of_schema.and_then(Table::floor), reply);
         let of_shard = |table, key, slice, columns, reply| {
             let mut read = ShardRead::new(table, key, slice, limit, reply);
-            (read.columns, read.slices) = (columns, slices.clone());
+            (read.columns, read.slices, read.as_of, read.age) = (columns, slices.clone(), as_of, age.clone());
             read
         };
         // A node has one table of records, for its own writes and for those of its guests.
@@ -424,6 +433,15 @@ pub(crate) fn applied(reply: ResponseReply) -> Reply<Result<(), StorageError>> {
         // If storage's answer is lost, the coordinator's reply is dropped too, which means *unknown*.
         if let Ok(answer) = answer {
             reply.send(answer.map(|()| Response::Applied).map_err(ReplicaError::from));
+        }
+    })
+}
+
+/// Adds the age that storage has noted to the answer.
+fn aged(age: Arc<OnceLock<Duration>>, reply: ResponseReply) -> ResponseReply {
+    Reply::new(move |served: Result<Result<Response, ReplicaError>, _>| {
+        if let Ok(served) = served {
+            reply.send(served.map(|it| Response::Aged(age.get().copied().unwrap_or_default(), Box::new(it))));
         }
     })
 }

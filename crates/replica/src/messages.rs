@@ -125,6 +125,10 @@ pub struct ReplicaRead {
     /// The epoch at which the key was sealed before any replica was asked. A replica with a higher one answers
     /// `Response::Sealed`. None for a reader of one replica.
     pub sealed: Option<u32>,
+    /// None for the present state, of which nothing is kept. Peers understand this and `wants_age` from cluster format 8 on.
+    pub as_of: Option<crate::AsOf>,
+    /// Whether the answer is a `Response::Aged`.
+    pub wants_age: bool,
 }
 
 impl ReplicaRead {
@@ -141,6 +145,8 @@ impl ReplicaRead {
             now,
             columns: None,
             sealed: None,
+            as_of: None,
+            wants_age: false,
         }
     }
 }
@@ -216,4 +222,6 @@ pub enum Response {
     Sealed(Horizon),
     /// This replica's `Table::sealed_digest`, in place of a page, because the scan did not name it.
     OtherSeals(u64),
+    /// Data, a page or a digest, with the time for which the partition had not been written when it was read.
+    Aged(std::time::Duration, Box<Response>),
 }

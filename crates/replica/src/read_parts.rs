@@ -1,5 +1,6 @@
-//! The wire form of the parts that a read names: its slices, and the cells that it needs of large rows.
+//! The wire form of the parts that a read names: its slices, its snapshot, and the cells that it needs of large rows.
 
+use crate::AsOf;
 use kula_lattice::{CellId, CellRange, Columns, NamedCells, Slice, Slices};
 use kula_types::ClusteringKey;
 use kula_wire::{Blob, verbs::replica as verbs};
@@ -38,4 +39,20 @@ pub(crate) fn bound(bound: &Bound<ClusteringKey>) -> Bound<Blob> {
 pub(crate) fn slice_of(from: Bound<Blob>, to: Bound<Blob>) -> Slice {
     let key_of = |bound: Bound<Blob>| bound.map(|blob| ClusteringKey(blob.0));
     Slice { from: key_of(from), to: key_of(to) }
+}
+
+pub(crate) fn as_of_sent(as_of: AsOf) -> verbs::AsOf {
+    match as_of {
+        AsOf::SnapshotIfCut(number) => verbs::AsOf::SnapshotIfCut(number),
+        AsOf::NewSnapshot(number) => verbs::AsOf::NewSnapshot(number),
+        AsOf::Snapshot(number) => verbs::AsOf::Snapshot(number),
+    }
+}
+
+pub(crate) fn as_of_received(as_of: verbs::AsOf) -> AsOf {
+    match as_of {
+        verbs::AsOf::SnapshotIfCut(number) => AsOf::SnapshotIfCut(number),
+        verbs::AsOf::NewSnapshot(number) => AsOf::NewSnapshot(number),
+        verbs::AsOf::Snapshot(number) => AsOf::Snapshot(number),
+    }
 }

@@ -5,7 +5,7 @@
 
 use crate::{
     Fence, Origin, RangePage, ReplicaError, ReplicaOp, ReplicaRead, ReplicaRequest, Response, ResponseReply, Wanted,
-    read_parts::{bound, cells_of, cells_sent, slice_of, slices_of, slices_sent},
+    read_parts::{as_of_received, as_of_sent, bound, cells_of, cells_sent, slice_of, slices_of, slices_sent},
 };
 use bytes::Bytes;
 use kula_actor::{Lost, Reply};
@@ -101,6 +101,8 @@ fn encode_op(fence: Fence, token: Token, op: &ReplicaOp, now: Mono) -> Result<En
             now,
             columns,
             sealed,
+            as_of,
+            wants_age,
         }) => {
             let read = verbs::Read {
                 fence: fence.into(),
@@ -112,15 +114,18 @@ fn encode_op(fence: Fence, token: Token, op: &ReplicaOp, now: Mono) -> Result<En
                 answer: wanted_sent(wanted, *digests_page),
                 now: *now,
             };
+            let parts = |read| verbs::ReadParts {
+                read,
+                of_guests: *of_guests,
+                slices: slices.as_ref().map(slices_sent).unwrap_or_default(),
+                cells: columns.as_ref().map(cells_sent),
+            };
             let read = match columns {
+                _ if as_of.is_some() || *wants_age => {
+                    AnyRead::Isolated { parts: parts(read), as_of: as_of.map(as_of_sent), wants_age: *wants_age }
+                }
                 _ if slices.is_some() || columns.as_ref().is_some_and(|it| !it.are_whole_columns()) => {
-                    let (slices, cells) = (slices.as_ref().map(slices_sent), columns.as_ref().map(cells_sent));
-                    AnyRead::Parts(verbs::ReadParts {
-                        read,
-                        of_guests: *of_guests,
-                        slices: slices.unwrap_or_default(),
-                        cells,
-                    })
+                    AnyRead::Parts(parts(read))
                 }
                 _ if *of_guests => AnyRead::Guests(verbs::ReadGuests { read }),
                 Some(columns) => {
@@ -295,13 +300,18 @@ fn range_read_of(read: verbs::ReadRange, seals: Vec<u64>) -> (Token, verbs::Fenc
 
 /// Returns None if the slices are out of order.
 fn read_of(read: AnyRead, sealed: u32) -> Option<(Token, verbs::Fence, ReplicaOp)> {
+    let (as_of, wants_age) = match read {
+        AnyRead::Isolated { as_of, wants_age, .. } => (as_of.map(as_of_received), wants_age),
+        AnyRead::Whole(_) | AnyRead::Guests(_) | AnyRead::Columns(_) | AnyRead::Parts(_) => (None, false),
+    };
     let (read, of_guests, slices, columns) = match read {
         AnyRead::Whole(read) => (read, false, None, None),
         AnyRead::Guests(verbs::ReadGuests { read }) => (read, true, None, None),
         AnyRead::Columns(verbs::ReadColumns { read, columns, whole_bytes_max }) => {
             (read, false, None, Some(Columns::above(columns, narrow(whole_bytes_max))))
         }
-        AnyRead::Parts(verbs::ReadParts { read, of_guests, slices, cells }) => {
+        AnyRead::Parts(parts) | AnyRead::Isolated { parts, .. } => {
+            let verbs::ReadParts { read, of_guests, slices, cells } = parts;
             let slices = if slices.is_empty() { None } else { Some(slices_of(slices)?) };
             (read, of_guests, slices, cells.map(cells_of))
         }
@@ -318,7 +328,20 @@ fn read_of(read: AnyRead, sealed: u32) -> Option<(Token, verbs::Fence, ReplicaOp
         }
     };
     let (key, slice, sealed) = (PartitionKey(key.0), slice_of(from, to), Some(sealed));
-    let read = ReplicaRead { of_guests, table, key, slice, slices, wanted, digests_page, now, columns, sealed };
+    let read = ReplicaRead {
+        of_guests,
+        table,
+        key,
+        slice,
+        slices,
+        wanted,
+        digests_page,
+        now,
+        columns,
+        sealed,
+        as_of,
+        wants_age,
+    };
     Some((token, fence, ReplicaOp::Read(read)))
 }
 
@@ -382,6 +405,12 @@ pub(crate) fn answer_of(served: Result<Response, ReplicaError>) -> verbs::Replic
         Ok(Response::Candidates(page)) => Ok(Served::Range(candidates_sent(page))),
         Ok(Response::Sealed(sealed)) => Ok(Served::Sealed(sealed)),
         Ok(Response::OtherSeals(digest)) => Ok(Served::OtherSeals(digest)),
+        Ok(Response::Aged(age, response)) => answer_of(Ok(*response)).map(|served| match served {
+            Served::Data(partition) => Served::Aged(micros(age), verbs::Aged::Data(partition)),
+            Served::Page(page) => Served::Aged(micros(age), verbs::Aged::Page(page)),
+            Served::Digest { digest, .. } => Served::Aged(micros(age), verbs::Aged::Digest(digest)),
+            other => other,
+        }),
         Err(error) => Err(refused_of(error)),
     }
 }
@@ -453,6 +482,14 @@ pub(crate) fn outcome_of(peer: &str, answer: verbs::ReplicaResult) -> Option<Res
         Ok(Served::RangeUntilWide(page)) => Ok(Response::Range(range_of(page, Some(ClusteringKey::default()))?)),
         Ok(Served::Sealed(sealed)) => Ok(Response::Sealed(sealed)),
         Ok(Served::OtherSeals(digest)) => Ok(Response::OtherSeals(digest)),
+        Ok(Served::Aged(age, aged)) => {
+            let served = match aged {
+                verbs::Aged::Data(partition) => Served::Data(partition),
+                verbs::Aged::Page(page) => Served::Page(page),
+                verbs::Aged::Digest(digest) => Served::Digest { digest, seal: 0 },
+            };
+            outcome_of(peer, Ok(served))?.map(|response| Response::Aged(Duration::from_micros(age), Box::new(response)))
+        }
         Err(refused) => Err(error_of(peer, refused)),
     })
 }
@@ -740,6 +777,8 @@ mod tests {
                 resume: Some(DecoratedKey::before(Token(7))),
             })),
             Ok(Response::Range(RangePage::default())),
+            Ok(Response::Aged(Duration::from_micros(7), Box::new(Response::Digest { digest: Digest(5) }))),
+            Ok(Response::Aged(Duration::from_secs(9), Box::new(Response::Data(Partition::default())))),
             Ok(Response::Sealed(kula_types::Horizon { epoch: 3, date: at(4) })),
             Ok(Response::OtherSeals(5)),
             Err(ReplicaError::StaleRing { have: 4 }),

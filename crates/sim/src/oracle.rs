@@ -76,6 +76,8 @@ pub struct KeyState {
     pub late: LateWrites,
     /// Unacknowledged writes that no owner had when their epoch was sealed. Replicas refuse them from then on.
     pub(crate) never_stored: BTreeSet<Dot>,
+    /// The writes of which a replica has taken some values by a repair or a stream, and so perhaps not all.
+    pub(crate) copied: BTreeSet<Key>,
 }
 
 pub struct SentMutation {
@@ -260,7 +262,7 @@ impl Oracle {
 
     /// A machine says that it holds this durably; where the log is synced by periods, only after the next sync.
     pub fn applied(&mut self, machine: usize, bytes: &Bytes, is_periodic: bool) {
-        let Ok(Mutation { table, key, delta, .. }) = Mutation::decode(bytes) else {
+        let Ok(Mutation { table, key, mid, delta, .. }) = Mutation::decode(bytes) else {
             return self.violated(format!("n{} applied what is no mutation", machine + 1));
         };
         // New owners get the records of operations too, which no client writes.
@@ -273,6 +275,12 @@ impl Oracle {
             let what = format!("n{} applied to {} what no client's write brought: {delta:?}", machine + 1, shown(&id));
             let what = format!("{what}\n  they brought {:?}", normal(&state.sent));
             return self.violated(what);
+        }
+        if !state.mutations.iter().any(|sent| sent.mid == mid) {
+            let rows = delta.rows.values().chain(delta.statics.as_deref());
+            let values =
+                rows.flat_map(|row| row.cells.values().filter_map(|cell| cell.lww.as_ref()).chain(&row.marker));
+            state.copied.extend(values.map(|value| value.key));
         }
         state.ever.entry(machine).or_default().join(delta.clone());
         if is_periodic {

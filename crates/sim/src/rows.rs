@@ -214,6 +214,7 @@ pub fn judge(world: &World, question: &Question, outcome: &Response) -> Option<S
         Response::Applied
         | Response::Digest { .. }
         | Response::Candidates(_)
+        | Response::Aged(..)
         | Response::Sealed(_)
         | Response::OtherSeals(_) => Some("it answers something else than it was asked".into()),
     }

@@ -84,6 +84,12 @@ pub(crate) const COUNTED_CELLS_MAX: usize = 1_024;
 /// size. Bounds the memory of a page, whatever the partitions hold. Less where a quarter of a shard's memory is less,
 /// because a new owner takes each part as one write.
 pub const WIDE_BYTES: usize = 256 << 10;
+/// Snapshots that a shard keeps for readers. One is lost only if so many others were used between two of its requests.
+pub(crate) const READ_SNAPSHOTS_MAX: usize = 4_096;
+/// Time for which an unused one keeps its SSTables open: twice the default timeout of a read.
+pub(crate) const READ_SNAPSHOT_IDLE_MAX: Duration = Duration::from_secs(10);
+/// Partitions with an index or a view whose last write a shard knows at least, in up to 2 MiB.
+pub(crate) const LAST_WRITES_MAX: usize = 8_192;
 /// Most SSTables in which a shard's own thread looks for a wide partition. Each costs about as much as a read by key.
 pub(crate) const GLANCED_SSTABLES_MAX: usize = 16;
 /// Most rows that are read to find out whether something hides a write. The shard's thread waits meanwhile.

@@ -190,12 +190,24 @@ impl ShardMachine {
     /// Answers a read from memory and cached blocks. Returns the read if it must wait for the device. An error has
     /// been answered and remembered already, and is returned for the log.
     /// Reads that belong together pass the same `shared` terms.
-    pub fn read(&mut self, read: ShardRead, shared: Option<&BlockTerms>) -> Result<Option<WaitingRead>, StorageError> {
-        let ShardRead { table, key, slice, limit, columns, is_before_write, slices, reply } = read;
+    pub fn read(
+        &mut self,
+        read: ShardRead,
+        shared: Option<&BlockTerms>,
+        now: Mono,
+    ) -> Result<Option<WaitingRead>, StorageError> {
+        let ShardRead { table, key, slice, limit, columns, is_before_write, slices, as_of, age, reply } = read;
+        if let Some(age) = age {
+            age.get_or_init(|| self.shard.age_of_last_write(table, key.token, now));
+        }
         let mut terms = shared.map_or_else(|| BlockTerms::counted(None), BlockTerms::clone);
         terms.columns = columns.filter(|_| !(is_before_write && self.may_have_full_row(table, &key)));
         terms.slices = slices;
-        match self.shard.begin_read_on(table, &key, &slice, limit, terms) {
+        let step = match as_of {
+            None => self.shard.begin_read_on(table, &key, &slice, limit, terms),
+            Some(as_of) => self.shard.begin_read_as_of((table, &key), (&slice, limit), terms, (as_of, now)),
+        };
+        match step {
             Ok(ReadStep::Done(page)) => reply.send(Ok(page)),
             Ok(ReadStep::Waits(read)) => return Ok(Some(WaitingRead::Slice { read, reply })),
             Err(error) => {

@@ -175,6 +175,10 @@ pub struct ShardRead {
     pub is_before_write: bool,
     /// The parts of `slice` that are read; None for all of it.
     pub slices: Option<kula_lattice::Slices>,
+    /// None for the present state, of which nothing is kept.
+    pub as_of: Option<crate::engine::AsOf>,
+    /// Gets the age of the partition's last write before the reply, if its table has an index or a view.
+    pub age: Option<std::sync::Arc<std::sync::OnceLock<std::time::Duration>>>,
     pub reply: Reply<Result<SlicePage, StorageError>>,
 }
 
@@ -187,7 +191,18 @@ impl ShardRead {
         limit: SliceLimit,
         reply: Reply<Result<SlicePage, StorageError>>,
     ) -> Self {
-        ShardRead { table, key, slice, limit, columns: None, is_before_write: false, slices: None, reply }
+        ShardRead {
+            table,
+            key,
+            slice,
+            limit,
+            columns: None,
+            is_before_write: false,
+            slices: None,
+            as_of: None,
+            age: None,
+            reply,
+        }
     }
 }
 

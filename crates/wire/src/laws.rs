@@ -241,6 +241,26 @@ fn the_bytes_of_reads_of_parts() {
 }
 
 #[test]
+fn the_bytes_of_isolated_reads() {
+    use crate::verbs::replica::{Aged, AnyRead, AsOf, ReadParts, ReadUnder};
+    let (fence, table, key) = (Fence { ring_version: 6, since: 1 }, TableId([9; 16]), Blob(Bytes::from_static(b"k")));
+    let (mut out, now, from, to) =
+        (String::new(), Timestamp::from_micros(8).unwrap(), Bound::Unbounded, Bound::Unbounded);
+    let read = Read { fence, table, token: Token(7), key: key.clone(), from, to, answer: Wanted::Digest, now };
+    let parts = ReadParts { read, of_guests: false, slices: Vec::new(), cells: None };
+    for as_of in [None, Some(AsOf::SnapshotIfCut(2)), Some(AsOf::NewSnapshot(3)), Some(AsOf::Snapshot(4))] {
+        let read = AnyRead::Isolated { parts: parts.clone(), as_of, wants_age: as_of.is_none() };
+        golden(&mut out, "read_under", &ReadUnder { sealed: 5, read });
+    }
+    for aged in [Aged::Data(key), Aged::Digest(4)] {
+        golden::<ReplicaResult>(&mut out, "served", &Ok(Served::Aged(9, aged)));
+    }
+    insta::with_settings!({ snapshot_path => "../testdata", prepend_module_to_snapshot => false, omit_expression => true }, {
+        insta::assert_snapshot!("isolated_reads", out);
+    });
+}
+
+#[test]
 fn the_bytes_of_reads_under_a_seal() {
     use crate::verbs::replica::{AnyRead, ReadColumns, ReadRangeUnder, ReadUnder};
     let (fence, table, key) = (Fence { ring_version: 6, since: 1 }, TableId([9; 16]), Blob(Bytes::from_static(b"k")));

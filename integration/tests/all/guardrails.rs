@@ -120,6 +120,31 @@ fn a_page_fails_past_its_tombstones_and_conditional_writes_count_for_their_table
 }
 
 #[test]
+fn an_aggregate_counts_its_tombstones_for_each_page_of_its_rows() {
+    let sandbox = Sandbox::new("guardrails_aggregate");
+    let node = Node::start(&sandbox, &["--set", "guardrails.tombstone_failure_threshold=19"]);
+    let mut session = cql(&node);
+    script(&session, SHOP);
+    for (k, c) in (0..8).flat_map(|k| (0..5).map(move |c| (k, c))) {
+        session.query(&format!("INSERT INTO shop.t (k, c, v) VALUES ({k}, {c}, null)")).unwrap();
+    }
+    for select in ["count(*) FROM shop.t", "count(*) FROM shop.t WHERE k IN (0, 1, 2, 3, 4, 5, 6, 7)"] {
+        session.options.page_rows = Some(10);
+        assert_eq!(session.rows(&format!("SELECT {select}")).unwrap(), [["40"]]);
+        session.options.page_rows = Some(20);
+        let error = session.rows(&format!("SELECT {select}")).unwrap_err();
+        assert!(error.to_string().contains("tombstone_failure_threshold refuses 20 tombstones"), "{error}");
+    }
+    session.options.page_rows = Some(10);
+    assert_eq!(session.rows("SELECT count(*) FROM shop.t GROUP BY k").unwrap(), [["5"]; 8]);
+    // The last rows have no tombstones, and the warning is of the earlier ones.
+    succeeds(&mut kula(&node, "config set guardrails.tombstone_warn_threshold=9"));
+    session.query("INSERT INTO shop.t (k, c, v) VALUES (8, 0, 1)").unwrap();
+    let answer = session.query("SELECT count(*) FROM shop.t WHERE k IN (0, 1, 8)").unwrap();
+    assert!(answer.warnings.concat().contains("10 tombstones"), "{:?}", answer.warnings);
+}
+
+#[test]
 fn the_rows_that_an_import_has_replaced_are_no_tombstones_and_deleted_ones_are() {
     let sandbox = Sandbox::new("guardrails_imported");
     let node = Node::start(&sandbox, &["--set", "guardrails.tombstone_warn_threshold=4"]);

@@ -13,6 +13,9 @@ impl Reading {
         let after = if turn.line.is_first(turn.request) { line::quarter(self.times) } else { after };
         self.hedge_at = match self.repairs_narrowed() {
             true => Some(turn.view.now.after(limits::NARROWED_REPAIR_TIMEOUT.min(line::quarter(self.times)))),
+            false if self.is_impatient() => {
+                Some(turn.view.now.after(limits::HEDGE_TIMEOUT.min(line::quarter(self.times))))
+            }
             false => self.other().map(|_| turn.view.now.after(after)),
         };
     }
@@ -24,16 +27,20 @@ impl Reading {
         if let Some(other) = self.other() {
             let started = self.times.started;
             let timeout = limits::HEDGE_TIMEOUT.min(self.times.deadline.since(started) / 4);
-            // Later reads avoid these owners even if this one has no budget.
-            for owner in self.plan.owners.iter().filter(|owner| owner.is_waiting()) {
-                turn.speeds.outwaited(now, owner.node, now.since(owner.sent_at));
-                turn.nearest.lags(turn.view, owner.node);
-            }
+            self.note_slow_owners(turn);
             if turn.speeds.spend() || now.since(started) >= timeout {
                 self.ask_as_well(turn, other);
             }
         }
         self.arm_hedge(turn);
+    }
+
+    /// Makes later reads avoid the owners whose answers are still awaited.
+    pub(super) fn note_slow_owners(&self, turn: &mut Turn<'_, '_>) {
+        for owner in self.plan.owners.iter().filter(|owner| owner.is_waiting()) {
+            turn.speeds.outwaited(turn.view.now, owner.node, turn.view.now.since(owner.sent_at));
+            turn.nearest.lags(turn.view, owner.node);
+        }
     }
 
     /// Asks another owner; the answers to earlier requests still count.

@@ -5,6 +5,7 @@
 //! read answers only when R owners hold what it shows, so quorum reads are monotonic (P3). If an owner is slow, another
 //! is asked as well (a hedge), and any R answers are enough.
 
+mod by_key;
 mod failure;
 mod fallbacks;
 mod hedge;
@@ -14,20 +15,21 @@ mod parts;
 mod purpose;
 mod repair;
 mod sealed;
+mod snapshot;
 mod witness;
 
 use crate::{
     error::CoordinatorError,
     events::{Effect, HintAnswer, ReplicaAnswer, Tag, Times},
-    messages::{KeyRead, ReadAnswer, ReadForm},
+    messages::ReadAnswer,
     nearest::Distance,
     plan::{ByOwner, Owner, Plan},
     report::ReplicaOutcome,
-    rows::{Gathered, RowsReading},
     siblings::{ShownSiblings, covers, shown_siblings},
     speed::Order,
     turn::{Pending, Request, Turn},
 };
+pub(crate) use by_key::begin;
 use kula_actor::Reply;
 use kula_fault::{Mutant, Site, buggify, planted};
 use kula_lattice::{Digest, Join, Partition, Slice, SliceLimit, idempotency};
@@ -37,7 +39,7 @@ use kula_resources::large_read;
 use kula_schema::TableKind;
 use kula_types::{Dot, Mono, NodeId, Seal, Timestamp};
 pub(crate) use line::Line;
-pub(crate) use purpose::{Continuation, EntryRead, Found, Narrowing, Purpose, RowsOptions, RowsPage};
+pub(crate) use purpose::{Continuation, EntryRead, Found, Narrowing, Purpose, RowsOptions, RowsPage, Source};
 use std::time::Duration;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -96,40 +98,9 @@ pub(crate) struct Reading {
     /// Time of the next retry, after an owner refused for another ring or schema, or for lack of memory.
     retry_at: Option<Mono>,
     tries: u32,
-}
-
-/// Begins a read by key.
-pub(crate) fn begin(turn: &mut Turn<'_, '_>, read: KeyRead, times: Times) -> Option<Pending> {
-    let plan = match Plan::of_read(turn.view, read.table, read.key, read.consistency, read.monotonic) {
-        Ok(plan) => plan,
-        Err(error) => {
-            turn.effects.push(Effect::refuse_read(read.form, times.timing(turn.view.now), error));
-            return None;
-        }
-    };
-    match read.form {
-        ReadForm::Whole(reply) => {
-            let purpose = Purpose::Answer {
-                resolve_lww: read.resolve_lww,
-                known: read.context,
-                takes_turns: read.takes_turns,
-                reply,
-            };
-            Reading::ask(turn, plan, times, purpose)
-        }
-        ReadForm::Rows(selection, reply) => {
-            let narrowing = read.columns.and_then(|it| Narrowing::of(turn, &plan, it, selection.has_statics));
-            let options = RowsOptions {
-                visible_at: turn.view.wall,
-                read_repair: plan.read_repair,
-                is_of_scan: false,
-                takes_turns: read.takes_turns,
-                wants_reports: read.wants_reports,
-            };
-            let gathered = Gathered::new(selection, read.tombstones).until(read.cancellation);
-            RowsReading::begin(turn, plan, gathered, narrowing, options, times, reply)
-        }
-    }
+    begun: snapshot::Begun,
+    /// As in `Counted`.
+    last_write: Option<Mono>,
 }
 
 /// Whether pages are first compared by their digests. Pages of equal rows can end at different places, which then costs a
@@ -180,13 +151,13 @@ impl Reading {
         let bytes = if let Purpose::Rows { page, .. } = &purpose { page.held_bytes } else { 0 };
         let mut reading = Box::new(Reading {
             covers: purpose.slice(),
+            seal: purpose.snapshot().map_or_else(|| turn.seal(&plan), |snapshot| snapshot.seal),
             purpose,
             times,
             // A fallback holds only a part of the data, so its digest would always differ.
             stage: if plan.has_fallbacks() || joins_pages { Stage::Widened } else { Stage::Asking },
             enough: plan.need,
             visible_at,
-            seal: turn.seal(&plan),
             held: plan.owners.iter().map(|_| None).collect(),
             bytes,
             wanted: ByOwner::from_elem(Wanted::Digest, plan.owners.len()),
@@ -199,6 +170,8 @@ impl Reading {
             hedge_at: None,
             retry_at: None,
             tries,
+            begun: snapshot::Begun::default(),
+            last_write: None,
             plan,
         });
         if !turn.line.is_empty()
@@ -211,6 +184,9 @@ impl Reading {
             && let Some(owner) = reading.spare()
         {
             reading.ask_for_more(turn, owner);
+        }
+        if reading.bound_to().is_some() && reading.may_come() < reading.enough {
+            return reading.lose_snapshot(turn);
         }
         reading.arm_hedge(turn);
         Some(reading)
@@ -254,6 +230,7 @@ impl Reading {
                 if !self.is_all_known_here(turn) {
                     return self.ask_beyond(turn);
                 }
+                self.note_snapshot(|_| true);
                 let Some(Held::Data(partition)) = self.held[data_owner].take() else {
                     unreachable!("it was found to hold data");
                 };
@@ -352,7 +329,7 @@ impl Reading {
 
     /// Number of nodes that have done what this stage asks for.
     fn answered(&self) -> u32 {
-        self.plan.tally(|owner| self.has_answered(owner))
+        self.tally(|owner| self.has_answered(owner))
     }
 
     fn has_answered(&self, owner: &Owner) -> bool {
@@ -383,6 +360,7 @@ impl Reading {
 
     /// Joins the owners' states, and repairs owners as the keyspace's `read_repair` says.
     fn reconcile(mut self: Box<Self>, turn: &mut Turn<'_, '_>) -> Option<Pending> {
+        self.note_snapshot(|held| matches!(held, Held::Data(_)));
         let covers = &self.covers;
         let mut held: Vec<(usize, Partition)> = (self.held.iter_mut().enumerate())
             .filter_map(|(owner, held)| match held.take() {
@@ -403,6 +381,8 @@ impl Reading {
             self.plan.owners.iter_mut().for_each(Owner::forget);
             return self.finish(turn);
         }
+        // A write that only some replicas have may have been missing at those of a search.
+        self.last_write = self.last_write.map(|_| turn.view.now);
         held.iter().for_each(|(_, partition)| self.joined.join(partition.clone()));
         self.joined = std::mem::take(&mut self.joined).normal(None);
         if let Some(oldest) = self.unrepairable(&mut held) {
@@ -496,6 +476,8 @@ impl Reading {
         let mut read = ReplicaRead::new(table, key, slice, wanted, now);
         (read.digests_page, read.slices) = (digests_page, self.purpose.slices().cloned());
         read.sealed = Some(self.claimed_epoch(turn));
+        read.as_of = self.as_of(turn, owner);
+        read.wants_age = matches!(&self.purpose, Purpose::Rows { page, .. } if page.options.wants_last_write);
         read.of_guests = self.plan.owners[owner].stands_for.is_some();
         read.columns = self.purpose.narrowing().filter(|_| !self.plan.has_fallbacks()).map(|it| it.columns.clone());
         turn.send(&mut self.plan, owner, self.times.deadline, ReplicaOp::Read(read));
@@ -506,9 +488,13 @@ impl Reading {
         // A fallback takes no repair.
         let may_serve =
             |owner: &Owner| self.stage != Stage::Repairing || (owner.stands_for.is_none() && !self.repairs_narrowed());
+        let helps = |owner: &Owner| match self.bound_to() {
+            Some(snapshot) => snapshot.replicas.iter().any(|(node, _)| *node == owner.node),
+            None => self.plan.helps(owner, self.enough),
+        };
         self.order.iter().copied().find(|owner| {
             let owner = &self.plan.owners[*owner];
-            owner.is_free() && may_serve(owner) && self.plan.helps(owner, self.enough)
+            owner.is_free() && may_serve(owner) && helps(owner)
         })
     }
 
@@ -555,7 +541,7 @@ impl Reading {
             self.ask_for_more(turn, spare);
             is_asked = true;
         }
-        if is_asked {
+        if is_asked && (self.bound_to().is_none() || self.may_come() >= self.enough) {
             self.arm_hedge(turn);
             return Some(self);
         }
@@ -563,7 +549,7 @@ impl Reading {
             return Some(self);
         }
         let error = self.failure(turn);
-        self.fail(turn, error)
+        self.give_up(turn, error)
     }
 
     /// Asks again after an owner refused for another ring or schema, or for lack of memory. Under a newer ring or seal
@@ -577,7 +563,7 @@ impl Reading {
         self.plan.forgive(turn.view);
         // One owner for each missing answer, and at least the one that refused.
         let missing = self.enough.saturating_sub(self.may_come()).max(1);
-        for _ in 0..missing {
+        for _ in 0..self.bound_to().map_or(missing as usize, |snapshot| snapshot.replicas.len()) {
             if let Some(spare) = self.spare() {
                 self.ask_for_more(turn, spare);
             }
@@ -592,13 +578,17 @@ impl Reading {
 
     /// Number of answers of this stage that are here or may still come.
     fn may_come(&self) -> u32 {
-        self.plan.tally(|owner| self.has_answered(owner) || owner.is_waiting())
+        self.tally(|owner| self.has_answered(owner) || owner.is_waiting())
     }
 
     /// Begins the read anew under the current ring. A read changes nothing, so this is always allowed.
     fn again(self: Box<Self>, turn: &mut Turn<'_, '_>) -> Option<Pending> {
         if self.is_answered() {
             return None;
+        }
+        // Replicas take no repair from a state that is older than their seal.
+        if self.purpose.snapshot().is_some() && self.seal.version() < turn.seal(&self.plan).version() {
+            return self.lose_snapshot(turn);
         }
         match self.plan.again(turn.view) {
             Ok(plan) => {
@@ -712,8 +702,8 @@ impl Reading {
     }
 
     fn found(self: Box<Self>) -> Found {
-        let Reading { plan, joined: partition, covers, visible_at, recorded_by, .. } = *self;
-        Found { plan, partition, covers, visible_at, recorded_by }
+        let Reading { plan, joined: partition, covers, visible_at, recorded_by, begun, last_write, .. } = *self;
+        Found { plan, partition, covers, visible_at, recorded_by, snapshot: begun.snapshot, is_lost: false, last_write }
     }
 
     fn fail(self: Box<Self>, turn: &mut Turn<'_, '_>, error: CoordinatorError) -> Option<Pending> {
@@ -765,6 +755,9 @@ impl Request for Reading {
             if self.repairs_narrowed() {
                 return self.read_whole(turn);
             }
+            if self.is_impatient() {
+                return self.lose_snapshot(turn);
+            }
             self.hedge(turn);
         }
         Some(self)
@@ -774,6 +767,9 @@ impl Request for Reading {
     fn suspected(mut self: Box<Self>, turn: &mut Turn<'_, '_>, node: NodeId) -> Option<Pending> {
         if self.unheard_witness().is_some_and(|witness| self.plan.owners[witness].node == node) {
             return self.fail_without_witness(turn);
+        }
+        if self.waits_for(node) && self.bound_to().is_some() {
+            return self.lose_snapshot(turn);
         }
         if self.waits_for(node)
             && let Some(other) = self.other()
@@ -804,17 +800,23 @@ impl Request for Reading {
             ReplicaAnswer::Served(Response::Sealed(sealed)) if Some(sealed) > self.plan.told_seal => {
                 return self.begin_under(turn, tag, sealed);
             }
+            ReplicaAnswer::Served(Response::Aged(age, response)) => {
+                self.note_age(turn, tag.owner, age);
+                ReplicaAnswer::Served(*response)
+            }
             answer => answer,
         };
         let mut page_digest = None;
         let (outcome, held) = match (self.stage, answer) {
             (Stage::Asking | Stage::Widened | Stage::Fetching, ReplicaAnswer::Served(Response::Data(partition))) => {
+                self.begun.has_whole_answer = true;
                 (ReplicaOutcome::Data, Some(Held::Data(partition)))
             }
             (Stage::Asking | Stage::Widened, ReplicaAnswer::Served(Response::Page(page)))
                 if self.is_sound(&page.covers) =>
             {
                 page_digest = (self.stage == Stage::Asking).then(|| page.digest());
+                self.begun.has_whole_answer |= page.covers == self.purpose.slice();
                 self.covers = self.covers.common(&page.covers);
                 (ReplicaOutcome::Data, Some(Held::Data(page.partition)))
             }

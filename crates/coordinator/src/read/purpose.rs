@@ -3,6 +3,7 @@
 use crate::{
     error::CoordinatorError,
     events::{Effect, Times},
+    isolation::Snapshot,
     messages::ReadAnswer,
     plan::Plan,
     turn::{Pending, Turn},
@@ -10,7 +11,8 @@ use crate::{
 use kula_actor::Reply;
 use kula_lattice::{Context, OpId, Partition, Slice, SliceLimit, Slices, idempotency};
 use kula_placement::ReadRepair;
-use kula_types::Timestamp;
+use kula_types::{Mono, Timestamp};
+use std::sync::Arc;
 
 /// The purpose of a read.
 pub(crate) enum Purpose {
@@ -50,6 +52,21 @@ pub(crate) struct RowsPage {
     pub held_bytes: usize,
     /// The columns to which large rows are cut; without it, rows are read whole.
     pub narrowing: Option<Narrowing>,
+    pub source: Source,
+    /// Whether the read may begin again if its snapshot is lost.
+    pub may_begin_again: bool,
+    /// As in `Isolation`.
+    pub is_patient: bool,
+}
+
+/// The state of the replicas from which a page is read.
+#[derive(Clone, Debug)]
+pub(crate) enum Source {
+    Present,
+    /// As the variants of `kula_replica::AsOf` with these names.
+    SnapshotIfCut,
+    NewSnapshot,
+    Snapshot(Arc<Snapshot>),
 }
 
 /// The part of large rows that a read needs.
@@ -71,6 +88,8 @@ pub(crate) struct RowsOptions {
     pub takes_turns: bool,
     /// As in `KeyRead`.
     pub wants_reports: bool,
+    /// As in `Isolation`.
+    pub wants_last_write: bool,
 }
 
 /// Continues the request that needed the read.
@@ -88,6 +107,12 @@ pub(crate) struct Found {
     pub visible_at: Timestamp,
     /// In a search for an operation's record: how many nodes have it.
     pub recorded_by: u32,
+    /// The snapshot that the replicas have begun to keep.
+    pub snapshot: Option<Arc<Snapshot>>,
+    /// Whether the snapshot of `Source::Snapshot` is lost, so that nothing was read.
+    pub is_lost: bool,
+    /// As in `Counted`.
+    pub last_write: Option<Mono>,
 }
 
 /// Options of a read that belongs to a scan.
@@ -112,6 +137,15 @@ impl Purpose {
 
     pub(super) fn slices(&self) -> Option<&Slices> {
         if let Purpose::Rows { page, .. } = self { page.slices.as_ref() } else { None }
+    }
+
+    pub(super) fn source(&self) -> &Source {
+        if let Purpose::Rows { page, .. } = self { &page.source } else { &Source::Present }
+    }
+
+    /// The snapshot in which the read goes on.
+    pub(super) fn snapshot(&self) -> Option<&Snapshot> {
+        if let Source::Snapshot(snapshot) = self.source() { Some(snapshot) } else { None }
     }
 
     pub(super) fn narrowing(&self) -> Option<&Narrowing> {

@@ -293,6 +293,7 @@ impl Request for Replication {
                 | Response::Digest { .. }
                 | Response::Range(_)
                 | Response::Candidates(_)
+                | Response::Aged(..)
                 | Response::Sealed(_)
                 | Response::OtherSeals(_),
             )

@@ -12,7 +12,7 @@ use kula_replica::Response;
 use kula_types::ClusteringKey;
 
 /// The pages and the digests that n2 sends, and the rows of the answer. Each replica has the first `rows` rows, and a page
-/// holds two.
+/// holds two. The first page is too short, and so is read again from a snapshot.
 fn read(rows: [u8; 2], change: impl Fn(&mut RingFacts)) -> [usize; 3] {
     let mut facts = ring(1, 3, 3, ReadRepair::Off).facts().clone();
     change(&mut facts);
@@ -49,13 +49,13 @@ fn read(rows: [u8; 2], change: impl Fn(&mut RingFacts)) -> [usize; 3] {
 
 #[test]
 fn only_digests_of_equal_pages_cross_racks() {
-    assert_eq!(read([4, 4], |_| {}), [0, 2, 4]);
+    assert_eq!(read([4, 4], |_| {}), [0, 3, 4]);
     assert_eq!(read([4, 4], |facts| facts.format = 5), [2, 0, 4]);
-    assert_eq!(read([4, 4], |facts| facts.nodes.iter_mut().for_each(|node| node.rack = "one".into())), [2, 0, 4]);
+    assert_eq!(read([4, 4], |facts| facts.nodes.iter_mut().for_each(|node| node.rack = "one".into())), [3, 0, 4]);
 }
 
 #[test]
 fn a_page_with_the_same_rows_and_more_behind_it_differs() {
-    assert_eq!(read([2, 3], |_| {}), [2, 2, 3]);
-    assert_eq!(read([3, 2], |_| {}), [2, 2, 3]);
+    assert_eq!(read([2, 3], |_| {}), [3, 3, 3]);
+    assert_eq!(read([3, 2], |_| {}), [3, 3, 3]);
 }

@@ -22,10 +22,19 @@ pub struct Gathered {
     found: Partition,
     /// Number of pages read.
     pages: u32,
+    /// Number of earlier tries that were too short.
+    doublings: u32,
     tombstones: Tombstones,
     /// Number of tombstones in those pages, if they are counted.
     passed: usize,
     cancellation: Cancellation,
+}
+
+/// The slices and budgets with which a read began.
+pub(crate) struct Start {
+    first: Option<Slice>,
+    others: Vec<Slice>,
+    budgets: (usize, usize, usize),
 }
 
 impl Gathered {
@@ -63,6 +72,7 @@ impl Gathered {
             ranges_bytes_left: if tombstones == Tombstones::OfRanges { limits::ANSWER_RANGES_BYTES } else { 0 },
             found,
             pages: 0,
+            doublings: 0,
             tombstones,
             passed: 0,
             cancellation: Cancellation::default(),
@@ -115,13 +125,13 @@ impl Gathered {
         let slices = Slices::new(slices)?;
         let asked = slices.as_slice().len();
         // A first page that was too short has met deleted rows, and each of the slices may have one.
-        Some((slices, self.limit(if self.has_begun() { asked } else { 0 })))
+        Some((slices, self.limit(if self.pages + self.doublings > 0 { asked } else { 0 })))
     }
 
     /// The limit of the next page, with room for `more` rows. It doubles with each page, because a slice may hold mostly
     /// deleted rows.
     fn limit(&self, more: usize) -> SliceLimit {
-        let rows = self.rows_left.saturating_mul(1 << self.pages.min(16)).saturating_add(more);
+        let rows = self.rows_left.saturating_mul(1 << (self.pages + self.doublings).min(16)).saturating_add(more);
         SliceLimit {
             rows: rows.min(limits::ROWS_PAGE_MAX),
             bytes: limits::ROWS_PAGE_BYTES_MAX,
@@ -223,6 +233,39 @@ impl Gathered {
     /// The slices that are left, in reading order.
     pub fn rest(&self) -> impl Iterator<Item = &Slice> {
         self.rest.iter()
+    }
+
+    /// The number of rows so far, and of those that still fit.
+    pub(crate) fn counts(&self) -> (usize, usize) {
+        (self.found.rows.len(), self.rows_left)
+    }
+
+    /// Whether all slices that are left lie within this one.
+    pub(crate) fn lies_within(&self, hull: &Slice) -> bool {
+        let is_within = |slice: &Slice| slice == hull || slice.common(hull) == *slice;
+        self.rest.front().into_iter().chain(self.rest.back()).all(is_within)
+    }
+
+    /// Whether this page is sure to be the last one, and to fit.
+    pub(crate) fn ends_with(&self, page: &Partition, covers: &Slice) -> bool {
+        self.lies_within(covers) && page.rows.len() <= self.rows_left && page.rows.page_bytes() <= self.bytes_left
+    }
+
+    /// The state before the first page. A read of one slice needs no allocation for it.
+    pub(crate) fn start(&self) -> Start {
+        Start {
+            first: self.rest.front().cloned(),
+            others: self.rest.iter().skip(1).cloned().collect(),
+            budgets: (self.rows_left, self.bytes_left, self.ranges_bytes_left),
+        }
+    }
+
+    /// Drops all pages. The first request is then as large as the second one would have been.
+    pub(crate) fn begin_again(&mut self, Start { first, others, budgets }: Start) {
+        self.rest = first.into_iter().chain(others).collect();
+        (self.rows_left, self.bytes_left, self.ranges_bytes_left) = budgets;
+        (self.found, self.pages, self.passed) = Default::default();
+        self.doublings += 1;
     }
 
     pub fn is_full(&self) -> bool {

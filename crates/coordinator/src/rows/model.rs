@@ -16,7 +16,11 @@ use kula_placement::ReadRepair;
 use kula_replica::{ReplicaError, ReplicaOp, ReplicaRead};
 use kula_types::{ClusteringKey, ColumnId, Consistency, Mono, PartitionKey, Timestamp, Token};
 use proptest::prelude::*;
-use std::{collections::BTreeMap, ops::Bound, time::Duration};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    ops::Bound,
+    time::Duration,
+};
 
 fn at(row: u8) -> ClusteringKey {
     ClusteringKey::copy_from(&[b'a' + row])
@@ -51,6 +55,8 @@ struct World {
     /// The columns that reads of one partition ask for.
     columns: Option<Columns>,
     scan_level: Consistency,
+    /// By replica: the writes that reach it, in this order, while a page is read.
+    coming: [VecDeque<Partition>; 3],
 }
 
 impl World {
@@ -58,7 +64,15 @@ impl World {
         let replicas = (0..3).map(|_| Double::default()).collect();
         let coordinator = |actor| Coordinator::new(1, actor, 0, ring(1, 3, 3, repair));
         let scan_level = Consistency::Quorum;
-        World { writer: coordinator(1), coordinator: coordinator(2), replicas, rolls: seed, columns: None, scan_level }
+        World {
+            writer: coordinator(1),
+            coordinator: coordinator(2),
+            replicas,
+            rolls: seed,
+            columns: None,
+            scan_level,
+            coming: Default::default(),
+        }
     }
 
     fn roll(&mut self, below: usize) -> usize {
@@ -113,6 +127,7 @@ impl World {
             from,
             through: Token::MAX,
             is_of_own_copy: false,
+            isolation: Default::default(),
             columns: None,
             cancellation: Default::default(),
             rows_max,
@@ -155,6 +170,11 @@ impl World {
             let is_trouble = troubles == 0 && self.roll(8) == 0;
             troubles += usize::from(is_trouble);
             let index = (0..3).find(|index| node(index + 1) == to).unwrap();
+            if !self.coming[index].is_empty() {
+                let count = self.roll(3).min(self.coming[index].len());
+                let held = self.replicas[index].partitions.entry((wide_table().id, key("k"))).or_default();
+                self.coming[index].drain(..count).for_each(|delta| held.join(delta));
+            }
             self.replicas[index].page_max = Some(1 + self.roll(6));
             // A replica may send whole rows, as one of an earlier release does.
             if let ReplicaOp::Read(read) = &mut op {
@@ -172,6 +192,28 @@ impl World {
 }
 
 proptest! {
+    #[test]
+    fn a_page_has_the_only_row_once_while_batches_move_it(
+        places in prop::collection::vec(0u8..16, 30..60),
+        rows_max in prop::sample::select(vec![1, 5, 5_000]),
+        is_reverse in any::<bool>(),
+        seed in any::<u64>(),
+    ) {
+        let (mut world, mut last) = (World::new(ReadRepair::Off, seed), None);
+        let mut batches = VecDeque::from_iter(places.into_iter().map(|place| {
+            let delete = last.replace(place).filter(|last| *last != place).map(|last| RowAction::DeleteRow { clustering: at(last) });
+            let insert = RowAction::Insert { clustering: at(place), cells: Vec::new() };
+            world.write("k", delete.into_iter().chain([insert]).map(RowChange::new).collect())
+        }));
+        let mut before = Partition::default();
+        batches.drain(..10).for_each(|delta| before.join(delta));
+        world.replicas.iter_mut().for_each(|it| it.partitions = [((wide_table().id, key("k")), before.clone())].into());
+        world.coming = [(); 3].map(|()| batches.clone());
+        let slices = vec![Slice::all()];
+        let page = world.page(RowSelection { slices, is_reverse, from: None, rows_max, bytes_max: 1 << 20, has_statics: false });
+        prop_assert_eq!(page.unwrap().partition.rows.len(), 1);
+    }
+
     // Promise: P3, R26
     #[test]
     fn pages_have_each_row_that_exists_once(

@@ -4,6 +4,7 @@ use super::{candidates::Candidates, window::Room};
 use crate::{
     error::CoordinatorError,
     events::{Effect, Times},
+    isolation::{Isolation, Snapshot},
     limits,
     messages::{Counted, RowSelection, ScanAnswer, ScanEntry, ScanPosition, ScanRowsAnswer, Tombstones},
     rows::Gathered,
@@ -15,7 +16,7 @@ use kula_fault::{Mutant, planted};
 use kula_lattice::{Partition, Slice};
 use kula_schema::{Table, TableKind};
 use kula_types::{ClusteringKey, DecoratedKey, PartitionKey, Timestamp};
-use std::ops::Bound;
+use std::{ops::Bound, sync::Arc};
 
 pub(super) enum Listing {
     Keys(Keys),
@@ -49,6 +50,10 @@ pub(super) struct Rows {
     pub tombstones: Tombstones,
     /// Number of tombstones so far, if they are counted.
     pub passed: usize,
+    /// Remaining `Isolation::rows_wanted`.
+    pub rows_wanted: usize,
+    /// The snapshot of the partition in which the scan begins, and then of that in which the page ends.
+    pub snapshot: Option<Arc<Snapshot>>,
 }
 
 /// The result of offering a partition to the page.
@@ -130,18 +135,15 @@ impl Listing {
                 let answer = Ok(ScanAnswer { entries, visible_at, next: last, timing });
                 Effect::AnswerScan { timing, reply, answer }
             }
-            Listing::Rows(Rows { reply, entries, within, passed, .. }) => {
+            Listing::Rows(Rows { reply, entries, within, passed, snapshot, .. }) => {
                 let mut next = within.or(last.map(ScanPosition::After));
                 if planted(Mutant::ScanSkipsRestOfPartition)
                     && let Some(ScanPosition::Within { key, .. }) = &next
                 {
                     next = Some(ScanPosition::After(key.clone()));
                 }
-                Effect::AnswerScanRows {
-                    timing,
-                    reply,
-                    answer: Ok(Counted::new(ScanRowsAnswer { entries, visible_at, next, timing }, passed)),
-                }
+                let page = ScanRowsAnswer { entries, visible_at, next, timing };
+                Effect::AnswerScanRows { timing, reply, answer: Ok(Counted { snapshot, ..Counted::new(page, passed) }) }
             }
         });
     }
@@ -209,14 +211,20 @@ impl Rows {
         self.rows_left == 0 || self.bytes_left == 0 || self.within.is_some()
     }
 
-    /// The rows of one partition that may be added.
-    pub fn gathering(&self, from: Option<Bound<ClusteringKey>>) -> Gathered {
+    /// The read of the rows that may be added of a partition that is read by itself.
+    pub fn apart(&mut self, from: Option<Bound<ClusteringKey>>) -> (Gathered, Isolation) {
+        let rows_wanted = self.rows_wanted.min(self.rows_of_partition_max);
+        let isolation = Isolation { rows_wanted, snapshot: self.snapshot.take(), ..Isolation::default() };
+        (self.gathering(from, self.rows_left, self.bytes_left), isolation)
+    }
+
+    fn gathering(&self, from: Option<Bound<ClusteringKey>>, rows_max: usize, bytes_max: usize) -> Gathered {
         let selection = RowSelection {
             slices: vec![Slice::all()],
             is_reverse: false,
             from,
-            rows_max: self.rows_left.min(self.rows_of_partition_max),
-            bytes_max: self.bytes_left,
+            rows_max: rows_max.min(self.rows_of_partition_max),
+            bytes_max,
             has_statics: self.has_statics,
         };
         Gathered::new(selection, self.tombstones)
@@ -229,7 +237,9 @@ impl Rows {
             self.passed += if self.tombstones == Tombstones::Counted { partition.tombstones() } else { 0 };
             return OfferOutcome::Yes;
         }
-        let mut gathered = self.gathering(None);
+        // The rest of a partition that is cut here would be of a later moment.
+        let bytes_max = if self.rows_wanted > 0 { usize::MAX } else { self.bytes_left };
+        let mut gathered = self.gathering(None, self.rows_left.max(self.rows_wanted), bytes_max);
         gathered.add(partition, &Slice::all(), now);
         self.passed += gathered.tombstones();
         let next = gathered.resume();
@@ -253,6 +263,7 @@ impl Rows {
         }
         // A partition that has only static cells is shown like a row.
         self.rows_left = self.rows_left.saturating_sub(count.max(1));
+        self.rows_wanted = self.rows_wanted.saturating_sub(count.max(1));
         self.bytes_left = self.bytes_left.saturating_sub(key.as_bytes().len() + partition.heap_bytes());
         self.entries.push(ScanEntry { key, token, partition });
     }

@@ -137,6 +137,8 @@ impl Scanning {
             within: None,
             tombstones: scan.tombstones,
             passed: 0,
+            rows_wanted: scan.isolation.rows_wanted,
+            snapshot: scan.isolation.snapshot.filter(|_| matches!(from, ScanPosition::Within { .. })),
         });
         let range =
             ScanRange { table, from, through, is_of_own_copy: scan.is_of_own_copy, cancellation: scan.cancellation };
@@ -199,14 +201,15 @@ impl Scanning {
             && view.ring.settings(&table.keyspace).is_some_and(has_repair);
         let is_of_vectors = matches!(&listing, Listing::Candidates(it) if it.is_ranked() && !it.is_of_view());
         let hedge_after = if is_of_vectors { limits::RANKED_HEDGE_AFTER } else { limits::SCAN_HEDGE_AFTER };
+        let snapshot = if let Listing::Rows(rows) = &listing { rows.snapshot.as_deref() } else { None };
         Box::new(Scanning {
+            visible_at: snapshot.map_or(view.wall, |it| it.visible_at),
             listing,
             times,
             table,
             consistency,
             through,
             repairs,
-            visible_at: view.wall,
             is_of_own_copy: false,
             cover: Cover::new(Arc::default(), reached.clone(), through, hedge_after),
             seals: Vec::new(),
@@ -349,7 +352,7 @@ impl Scanning {
     /// Reads one key by itself, its rows from `from` on. Answers to the scan's open requests are ignored from now on, and
     /// the requests are sent again later.
     fn read_apart(
-        self: Box<Self>,
+        mut self: Box<Self>,
         turn: &mut Turn<'_, '_>,
         key: PartitionKey,
         from: Option<Bound<ClusteringKey>>,
@@ -360,7 +363,7 @@ impl Scanning {
         };
         let (times, visible_at) = (self.times, self.visible_at);
         let read_repair = if self.repairs { ReadRepair::Blocking } else { ReadRepair::Off };
-        match &self.listing {
+        match &mut self.listing {
             Listing::Keys(keys) => {
                 let entry = EntryRead { visible_at, resolve_lww: keys.resolve_lww, read_repair };
                 let then = Box::new(move |turn: &mut Turn<'_, '_>, read| match read {
@@ -371,18 +374,25 @@ impl Scanning {
             }
             Listing::Candidates(_) => unreachable!("a search reads no partition"),
             Listing::Rows(rows) => {
-                let gathered = rows.gathering(from).until(self.cancellation.clone());
+                let (gathered, isolation) = rows.apart(from);
+                let wanted = (gathered.until(self.cancellation.clone()), isolation);
                 let id = DecoratedKey::new(plan.token, plan.key.clone());
                 // A scan that repairs promises equal owners, in all columns.
                 let columns = rows.columns.clone().filter(|_| !self.repairs);
                 let narrowing = columns.and_then(|columns| Narrowing::of(turn, &plan, columns, rows.has_statics));
-                let options =
-                    RowsOptions { visible_at, read_repair, is_of_scan: true, takes_turns: false, wants_reports: false };
+                let options = RowsOptions {
+                    visible_at,
+                    read_repair,
+                    is_of_scan: true,
+                    takes_turns: false,
+                    wants_reports: false,
+                    wants_last_write: false,
+                };
                 let then = Box::new(move |turn: &mut Turn<'_, '_>, read, attempt| match read {
                     Ok(answer) => Box::new(Scanning { attempt, ..*self }).rows_apart(turn, id, answer),
                     Err(error) => self.fail(turn, error),
                 });
-                RowsReading::ask_for(turn, plan, gathered, narrowing, times, options, then)
+                RowsReading::ask_for(turn, plan, wanted, narrowing, times, options, then)
             }
         }
     }
@@ -411,6 +421,7 @@ impl Scanning {
             rows.passed += read.tombstones;
             let room = rows.bytes_left;
             rows.add(id.clone(), read.page.partition, read.page.next);
+            rows.snapshot = read.snapshot.filter(|_| rows.within.is_some());
             // The next partition is likely as large, and its rows beyond the page's end would be read twice.
             if rows.bytes_left < (room / 2).min(limits::ROWS_PAGE_BYTES_MAX) {
                 rows.bytes_left = 0;

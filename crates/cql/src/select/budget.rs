@@ -34,6 +34,11 @@ pub(super) struct Budget {
     pub bytes_max: usize,
     /// The page size that its guardrail sees. As in Cassandra that is 0 for rows whose `LIMIT` fits one page.
     pub guarded_page_size: usize,
+    /// Rows of an aggregate over which tombstones are counted together, if a guardrail limits those. Cassandra reads the
+    /// rows of an aggregate in pages, and counts for each of them.
+    pub counted_rows: Option<usize>,
+    /// Value of `passed_rows` at which the present count began.
+    counted_from: usize,
 }
 
 impl Budget {
@@ -93,7 +98,20 @@ impl Budget {
     /// Rows to ask for in the next read: those that are missing, or more if some may not count.
     pub fn rows_wanted(&self, may_not_count: bool) -> usize {
         let at_least = if may_not_count { FILTERED_READ_ROWS_MIN << self.continued_reads.min(16) } else { 1 };
-        self.rows_missing().max(at_least).min(READ_ROWS_MAX)
+        let of_count = self.counted_rows.map(|rows| (self.counted_from + rows).saturating_sub(self.passed_rows));
+        // Rejected rows do not end the count, so its last rows must not be read one by one.
+        let of_count =
+            of_count.map_or(usize::MAX, |rows| rows.max(self.rejected_rows.clamp(1, FILTERED_READ_ROWS_MIN)));
+        self.rows_missing().max(at_least).min(READ_ROWS_MAX).min(of_count)
+    }
+
+    /// Whether the rows of one count of tombstones have passed. The next count then begins.
+    pub fn ends_count(&mut self) -> bool {
+        let is_over = self.counted_rows.is_some_and(|rows| self.passed_rows >= self.counted_from + rows);
+        if is_over {
+            self.counted_from = self.passed_rows;
+        }
+        is_over
     }
 
     /// Bytes to ask for in the next read, so that a page that is nearly full reads little in vain.

@@ -7,7 +7,8 @@ use super::{
     collector::Collector,
     execute::{Execution, Next, SelectError},
     filter::search_for,
-    plan::Lookup,
+    isolation::of_candidates,
+    plan::{Lookup, Order},
     position::NoPosition,
     reader::{Reader, RowSearch},
     restrictions::is_within,
@@ -15,11 +16,12 @@ use super::{
     together::Together,
 };
 use crate::{
+    definitions::Source,
     limits::CANDIDATES_AT_ONCE,
     refusal::{Reason, Refusal},
 };
 use futures::future::try_join_all;
-use kula_coordinator::{RowSelection, ScanPosition, SearchAnswer};
+use kula_coordinator::{Isolation, RowSelection, ScanPosition, SearchAnswer};
 use kula_index::{Place, Score, fingerprint, limits::CANDIDATES_MAX};
 use kula_lattice::Slice;
 use kula_types::{ClusteringKey, DecoratedKey, PartitionKey, Token};
@@ -33,6 +35,14 @@ pub(super) struct Candidates {
     places: Vec<Place>,
     /// Start of the next search; None at the end of the range.
     pub next: Option<ScanPosition>,
+}
+
+/// The end of the reads for one search.
+enum Stop {
+    /// The position at which the page goes on, if that is not where the search has ended.
+    At(Option<ScanPosition>),
+    /// A partition that was written since its search. The page has all rows before it.
+    Changed(PartitionKey),
 }
 
 /// One page of one index.
@@ -91,6 +101,9 @@ impl<R: Reader> Execution<'_, R> {
         ) {
             return Err(Refusal::from(NoPosition).into());
         }
+        if self.rows.attempt.avoids_candidates() {
+            return self.read_named(std::slice::from_ref(key), from, page).await;
+        }
         let first = || ScanPosition::Within { key: key.clone(), from: self.slices[0].from.clone() };
         self.search(lookups, from.unwrap_or_else(first), self.token(key), Some(key), page).await
     }
@@ -104,21 +117,64 @@ impl<R: Reader> Execution<'_, R> {
         only: Option<&PartitionKey>,
         page: &mut Collector<'_>,
     ) -> Next<R> {
+        let (start, attempt) = (from.clone(), &self.rows.attempt);
+        // The last partition of which the page has taken candidates, and the last one that has changed.
+        let (mut taken, mut changed) = (None, None);
         while only.is_none_or(|only| self.has_rows_from(only, &from)) {
+            self.before_read(page)?;
+            self.rows.begin_search();
             let count = page.rows_wanted().min(CANDIDATES_AT_ONCE);
             let Candidates { mut places, next } = self.candidates(lookups, &from, through, count).await?;
             places.retain(|place| only.is_none_or(|only| place.key() == Some(only)));
-            let stop = match places.first() {
-                Some(Place::Partition(_)) => self.read_partitions(&places, from, page).await?,
-                _ => self.read_candidates(&places, next.as_ref(), page).await?,
+            // A row may have moved to a place that an earlier search has passed, or between the searches of two indexes.
+            let doubted = attempt.open().or(only.filter(|_| lookups.len() > 1).cloned());
+            let stop = if attempt.avoids_candidates() || matches!(places.first(), Some(Place::Partition(_))) {
+                let is_doubted = |key: &PartitionKey| {
+                    places.first().and_then(Place::key) != Some(key) || taken.as_ref() == Some(key)
+                };
+                let doubted = doubted.filter(|key| !attempt.avoids_candidates() && is_doubted(key));
+                let stop = self.read_partitions(&places, from, next.as_ref(), page).await?;
+                if self.changed_among(doubted).await?.is_some() {
+                    return Err(SelectError::Changed);
+                }
+                Stop::At(stop)
+            } else {
+                let is_read = |key: &PartitionKey| self.rows_among(places.iter()).first().is_some_and(|it| it.0 == key);
+                match self.changed_among(doubted.filter(|key| !is_read(key))).await? {
+                    Some(key) => Stop::Changed(key),
+                    None => self.read_candidates(&places, next.as_ref(), &mut taken, page).await?,
+                }
             };
             page.budget.note_stopped_read(true);
-            match stop.or(next) {
+            let next = match stop {
+                Stop::At(stop) => stop.or(next),
+                Stop::Changed(key) if taken.as_ref() == Some(&key) => return Err(SelectError::Changed),
+                Stop::Changed(key) => {
+                    let is_first = matches!(&start, ScanPosition::Within { key: first, .. } if *first == key);
+                    let first_row = || ScanPosition::Within { key: key.clone(), from: Bound::Unbounded };
+                    from = if is_first { start.clone() } else { first_row() };
+                    attempt.set_open(None);
+                    // A client's own last write may seem later than its search, so one more search is tried.
+                    if changed.replace(key.clone()).as_ref() != Some(&key) {
+                        continue;
+                    }
+                    let stop = self.read_named(std::slice::from_ref(&key), Some(from), page).await?;
+                    stop.or(Some(ScanPosition::After(key)))
+                }
+            };
+            attempt.set_open(if let Some(ScanPosition::Within { key, .. }) = &next { Some(key) } else { None });
+            match next {
                 Some(next) if !page.is_over() => from = next,
                 next => return Ok(next),
             }
         }
         Ok(None)
+    }
+
+    /// The partition, if it has been written since its first search.
+    async fn changed_among(&self, key: Option<PartitionKey>) -> Result<Option<PartitionKey>, SelectError<R::Error>> {
+        let (Source::Rows(table), Some(key)) = (&self.plan.table.source, key) else { return Ok(None) };
+        Ok(self.rows.has_changed(table, &key).await?.then_some(key))
     }
 
     /// Whether the slices of a partition have rows from a position on.
@@ -199,12 +255,21 @@ impl<R: Reader> Execution<'_, R> {
         place.at(self.token(&key))
     }
 
-    /// Reads whole partitions. Returns a position if the page is over before the last one is done.
-    async fn read_partitions(&self, places: &[Place], from: ScanPosition, page: &mut Collector<'_>) -> Next<R> {
-        let keys: Vec<PartitionKey> = places.iter().filter_map(Place::key).cloned().collect();
+    /// Reads the partitions of the places whole. Returns a position if the page is over, or if `next` lies in the last one.
+    async fn read_partitions(
+        &self,
+        places: &[Place],
+        from: ScanPosition,
+        next: Option<&ScanPosition>,
+        page: &mut Collector<'_>,
+    ) -> Next<R> {
+        let mut keys: Vec<PartitionKey> = places.iter().filter_map(Place::key).cloned().collect();
+        keys.dedup();
         let within =
             Some(from).filter(|from| matches!(from, ScanPosition::Within { key, .. } if Some(key) == keys.first()));
-        self.read_named(&keys, within, page).await
+        let stop = self.read_named(&keys, within, page).await?;
+        let is_open = |last: &PartitionKey| matches!(next, Some(ScanPosition::Within { key, .. }) if key == last);
+        Ok(stop.or(keys.pop().filter(is_open).map(ScanPosition::After)))
     }
 
     /// Reads the rows. Returns a position once the page is over, or if `next` lies in a partition that has no more to show.
@@ -212,8 +277,9 @@ impl<R: Reader> Execution<'_, R> {
         &self,
         mut places: &[Place],
         next: Option<&ScanPosition>,
+        taken: &mut Option<PartitionKey>,
         page: &mut Collector<'_>,
-    ) -> Next<R> {
+    ) -> Result<Stop, SelectError<R::Error>> {
         let mut ended: Option<PartitionKey> = None;
         let (mut rows, mut together) = (Vec::new(), Together::new());
         while !places.is_empty() || !rows.is_empty() {
@@ -223,23 +289,37 @@ impl<R: Reader> Execution<'_, R> {
                 let batch = places.split_off(..page.budget.reads_at_once().min(places.len())).unwrap_or_default();
                 rows = self.rows_among(batch.iter().filter(|place| place.key() != ended.as_ref()));
             }
-            for piece in slice.into_iter().chain(self.read_first(&mut rows, page).await?) {
+            let pieces = Vec::from_iter(slice.into_iter().chain(self.read_first(&mut rows, page).await?));
+            let is_void = |piece: &&Piece| self.rows.attempt.is_changed(&piece.key, piece.last_write);
+            let changed = pieces.iter().find(is_void).map(|piece| piece.key.clone());
+            for piece in pieces {
+                if changed.as_ref() == Some(&piece.key) {
+                    return Ok(Stop::Changed(piece.key));
+                }
                 if ended.as_ref() == Some(&piece.key) {
                     continue;
                 }
                 let rest = page.take_candidate(&piece)?;
                 ended = rest.is_none().then(|| piece.key.clone());
+                *taken = Some(piece.key.clone());
                 if page.is_over() {
                     let key = piece.key;
-                    return Ok(Some(
+                    return Ok(Stop::At(Some(
                         rest.map_or(ScanPosition::After(key.clone()), |from| ScanPosition::Within { key, from }),
-                    ));
+                    )));
                 }
             }
         }
-        Ok(ended
-            .filter(|ended| matches!(next, Some(ScanPosition::Within { key, .. }) if key == ended))
-            .map(ScanPosition::After))
+        let ended = ended.filter(|ended| matches!(next, Some(ScanPosition::Within { key, .. }) if key == ended));
+        Ok(Stop::At(ended.map(ScanPosition::After)))
+    }
+
+    /// The terms of a read of candidates. The nearest rows are approximate, so their candidates need not be of one moment.
+    fn isolation(&self) -> Isolation {
+        match (&self.plan.table.source, &self.plan.order) {
+            (Source::Rows(table), Order::Stored { .. } | Order::Merged { .. }) => of_candidates(table),
+            _ => Isolation::default(),
+        }
     }
 
     /// Reads the first places at once and removes them, if they lie close together. The rows between them fail the filters.
@@ -258,7 +338,10 @@ impl<R: Reader> Execution<'_, R> {
         }));
         let Some(selection) = together.selection(&rows) else { return Ok(None) };
         self.rows.hold(page.memory_bytes())?;
-        let piece = self.rows.read(key, RowSelection { has_statics: self.plan.has_statics, ..selection }).await?;
+        let piece = self
+            .rows
+            .read(key, RowSelection { has_statics: self.plan.has_statics, ..selection }, self.isolation())
+            .await?;
         *places = &places[together.covered(&rows, piece.rest.as_ref())..];
         let rest = piece.rest.or_else(|| rows.last().map(|last| Bound::Excluded((*last).clone())));
         Ok(Some(Piece { rest, ..piece }))
@@ -288,7 +371,7 @@ impl<R: Reader> Execution<'_, R> {
     async fn read_row(&self, key: &PartitionKey, row: &ClusteringKey) -> Result<Piece, SelectError<R::Error>> {
         let is_only_row = self.plan.table.clustering.is_empty();
         let selection = one_row((!is_only_row).then_some(row), self.plan.has_statics);
-        let piece = self.rows.read(key, selection).await?;
+        let piece = self.rows.read(key, selection, self.isolation()).await?;
         // Further candidates of the partition may follow.
         Ok(Piece { rest: (!is_only_row).then(|| Bound::Excluded(row.clone())), ..piece })
     }

@@ -123,6 +123,12 @@ impl<'a> Collector<'a> {
         if self.rejects_rows() || may_be_hidden { usize::MAX } else { self.budget.of_partition }
     }
 
+    /// Rows that the page may still take, from however many reads.
+    pub fn rows_of_page(&self) -> usize {
+        let may_not_count = self.rejects_rows() || !self.plan.restrictions.partition_filters.is_empty();
+        if may_not_count || self.plan.table.has_scaled_key { usize::MAX } else { self.budget.rows_missing().max(1) }
+    }
+
     /// Bytes to ask for in the next read.
     pub fn bytes_wanted(&self) -> usize {
         self.budget.bytes_wanted(self.page.bytes())

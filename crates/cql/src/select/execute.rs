@@ -2,7 +2,7 @@
 
 use super::{
     collector::Collector,
-    plan::{Access, Order, Plan},
+    plan::{Access, Grouping, Order, Plan},
     position::{NoPosition, Position},
     reader::{Reader, RowScan},
     rows::{Content, Piece, Rows, Scanned},
@@ -11,7 +11,7 @@ use crate::{
     condition::check_count,
     definitions::Source,
     guardrails::PageExtent,
-    limits::READS_AT_ONCE,
+    limits::{READ_ROWS_MAX, READS_AT_ONCE},
     markers::Datum,
     moment::Moment,
     protocol::{RowsMetadata, RowsWriter},
@@ -23,6 +23,7 @@ use kula_lattice::Slice;
 use kula_types::{PartitionKey, Token};
 use std::ops::RangeInclusive;
 
+#[derive(Clone)]
 pub struct PageRequest<'a> {
     /// The values of the markers (`Markers::bind`).
     pub bound: &'a [Datum],
@@ -53,6 +54,9 @@ pub enum SelectError<E> {
     /// A read has failed.
     #[error("{0}")]
     Read(E),
+    /// The reads so far cannot be continued. `Plan::page` then begins again, and never returns this.
+    #[error("the partition has changed")]
+    Changed,
 }
 
 /// The partitions that a request reads, by its values and the plan's conditions on the partition key.
@@ -91,42 +95,62 @@ impl Plan {
         };
         let key_count = if let Partitions::Named(keys) = &partitions { keys.len() } else { 1 };
         check_count(key_count.saturating_mul(slices.len()))?;
-        let mut page = Collector::new(self, request, before.as_ref(), key_count > 1)?;
+        let new_page = || {
+            let mut page = Collector::new(self, request.clone(), before.as_ref(), key_count > 1)?;
+            (page.budget.may_end_early, page.budget.bytes_max) = (reader.takes_short_pages(), reader.page_bytes_max());
+            if !matches!(self.grouping, Grouping::None) && reader.limits_tombstones() {
+                page.budget.counted_rows =
+                    Some(request.page_size.filter(|size| *size > 0).map_or(READ_ROWS_MAX, |size| size as usize));
+            }
+            Ok::<_, Refusal>(page)
+        };
+        let mut page = new_page()?;
         if !matches!(self.table.source, Source::Virtual) {
             let extent =
                 PageExtent { partitions: key_count, slices: slices.len(), page_size: page.budget.guarded_page_size };
             reader.check_extent(extent).map_err(SelectError::Read)?;
         }
-        (page.budget.may_end_early, page.budget.bytes_max) = (reader.takes_short_pages(), reader.page_bytes_max());
-        let execution =
+        let mut execution =
             Execution { plan: self, rows: Rows::open(self, reader, context).await?, slices: &slices, context };
         execution.rows.is_too_wide.set(before.as_ref().is_some_and(|before| before.is_too_wide));
-        let from = before.map(|before| before.next);
-        // A serial read settles the partition's open rounds, which a search does not.
-        let may_search =
-            |keys: &[PartitionKey]| keys.len() == 1 && !reader.is_serial() && !reader.has_fallbacks(&self.table);
-        // The boxes keep the future of a read by key small, and in the processor's cache.
-        if let (Order::Nearest(ranking), Partitions::Named(keys)) = (&self.order, &partitions)
-            && !slices.is_empty()
-            && may_search(keys)
-            && Box::pin(execution.read_nearest_in(ranking, &keys[0], &mut page)).await?
-        {
-            return Ok(page.finish(None, false)?);
-        }
-        let next = match (partitions, &self.access) {
-            _ if slices.is_empty() || page.is_full() => None,
-            (Partitions::Named(keys), Access::Index(lookups)) if may_search(&keys) => {
-                Box::pin(execution.search_partition(lookups, &keys[0], from, &mut page)).await?
+        let next = loop {
+            match execution.fill(&partitions, before.as_ref().map(|before| before.next.clone()), &mut page).await {
+                Err(SelectError::Changed) => {
+                    (page, execution.rows.attempt) = (new_page()?, execution.rows.attempt.next())
+                }
+                next => break next?,
             }
-            (Partitions::Named(keys), _) => execution.read_named(&keys, from, &mut page).await?,
-            (Partitions::Range(Some(tokens)), _) => Box::pin(execution.read_range(tokens, from, &mut page)).await?,
-            (Partitions::Range(None), _) => None,
+            reader.forget_tombstones();
         };
         Ok(page.finish(next, execution.rows.is_too_wide.get() && reader.has_format_6())?)
     }
 }
 
 impl<'a, R: Reader> Execution<'a, R> {
+    async fn fill(&self, partitions: &Partitions, from: Option<ScanPosition>, page: &mut Collector<'a>) -> Next<R> {
+        let (Execution { plan, slices, .. }, reader) = (self, self.rows.reader);
+        // A serial read settles the partition's open rounds, which a search does not.
+        let may_search =
+            |keys: &[PartitionKey]| keys.len() == 1 && !reader.is_serial() && !reader.has_fallbacks(&plan.table);
+        // The boxes keep the future of a read by key small, and in the processor's cache.
+        if let (Order::Nearest(ranking), Partitions::Named(keys)) = (&plan.order, partitions)
+            && !slices.is_empty()
+            && may_search(keys)
+            && Box::pin(self.read_nearest_in(ranking, &keys[0], page)).await?
+        {
+            return Ok(None);
+        }
+        match (partitions, &plan.access) {
+            _ if slices.is_empty() || page.is_full() => Ok(None),
+            (Partitions::Named(keys), Access::Index(lookups)) if may_search(keys) => {
+                Box::pin(self.search_partition(lookups, &keys[0], from, page)).await
+            }
+            (Partitions::Named(keys), _) => self.read_named(keys, from, page).await,
+            (Partitions::Range(Some(tokens)), _) => Box::pin(self.read_range(tokens.clone(), from, page)).await,
+            (Partitions::Range(None), _) => Ok(None),
+        }
+    }
+
     async fn read_range(
         &self,
         tokens: RangeInclusive<Token>,
@@ -154,6 +178,13 @@ impl<'a, R: Reader> Execution<'a, R> {
         }
     }
 
+    pub fn before_read(&self, page: &mut Collector<'_>) -> Result<(), SelectError<R::Error>> {
+        if page.budget.ends_count() {
+            self.rows.reader.forget_tombstones();
+        }
+        self.rows.hold(page.memory_bytes())
+    }
+
     /// Reads the partitions one after the other until the page is over. Returns where the next page begins.
     pub async fn read_named(
         &self,
@@ -170,30 +201,37 @@ impl<'a, R: Reader> Execution<'a, R> {
             Some(ScanPosition::From(_)) => return Err(Refusal::from(NoPosition).into()),
         };
         let is_one_row = plan.table.clustering.is_empty() || matches!(slices, [slice] if slice.is_row());
-        let has_one_row_each = is_one_row || page.rows_of_partition_wanted() == 1;
+        // An `Attempt` follows the searches of one partition of a view at a time.
+        let is_view = matches!(plan.table.source, Source::View(_));
+        let has_one_row_each = is_one_row || (page.rows_of_partition_wanted() == 1 && !is_view);
         // Pieces of the keys from `at` on that were read ahead.
-        let mut ahead = Vec::new().into_iter();
+        let (mut ahead, mut snapshot) = (Vec::new().into_iter(), None);
         while let Some(key) = keys.get(at) {
-            rows.hold(page.memory_bytes())?;
+            self.before_read(page)?;
+            let rows_wanted = page.rows_of_page().min(page.rows_of_partition_wanted());
+            // A serial read keeps no snapshot, so it takes as much as possible at once.
+            let rows_max = if rows.reader.is_serial() { READ_ROWS_MAX } else { page.rows_wanted() }.min(rows_wanted);
+            let isolation = |snapshot| rows.isolation(rows_wanted, snapshot);
             let selection = |from| RowSelection {
                 slices: slices.to_vec(),
                 is_reverse: plan.order.is_reverse(),
                 from,
-                rows_max: page.rows_wanted().min(page.rows_of_partition_wanted()),
+                rows_max,
                 bytes_max: page.bytes_wanted(),
                 has_statics: plan.has_statics,
             };
             let at_once =
                 if has_one_row_each { READS_AT_ONCE.min(keys.len() - at).min(page.budget.rows_missing()) } else { 1 };
             if within.is_none() && ahead.len() == 0 && at_once > 1 {
-                let reads = keys[at..][..at_once].iter().map(|key| rows.read(key, selection(None)));
+                let reads = keys[at..][..at_once].iter().map(|key| rows.read(key, selection(None), isolation(None)));
                 ahead = Box::pin(rows.read_some(reads)).await?.into_iter();
             }
             let piece = match if within.is_none() { ahead.next() } else { None } {
                 Some(piece) => piece,
-                None => rows.read(key, selection(within)).await?,
+                None => rows.read(key, selection(within), isolation(snapshot)).await?,
             };
             within = page.take(&piece)?;
+            snapshot = piece.snapshot.clone().filter(|_| within.is_some());
             match &within {
                 Some(_) => page.budget.note_stopped_read(has_rows(&piece)),
                 None => at += 1,
@@ -217,9 +255,9 @@ impl<'a, R: Reader> Execution<'a, R> {
         page: &mut Collector<'_>,
     ) -> Next<R> {
         let Execution { plan, rows, .. } = self;
-        let mut from = from.unwrap_or(ScanPosition::From(*tokens.start()));
+        let (mut from, mut snapshot) = (from.unwrap_or(ScanPosition::From(*tokens.start())), None);
         loop {
-            rows.hold(page.memory_bytes())?;
+            self.before_read(page)?;
             let scan = RowScan {
                 from,
                 through: *tokens.end(),
@@ -228,10 +266,13 @@ impl<'a, R: Reader> Execution<'a, R> {
                 bytes_max: page.bytes_wanted(),
                 has_statics: plan.has_statics,
             };
-            let scanned = rows.scan(scan).await?;
+            let mut scanned = rows.scan(scan, rows.isolation(page.rows_of_page(), snapshot)).await?;
+            let (kept, end) = (scanned.snapshot.take(), scanned.next.clone());
             page.budget.note_stopped_read(!scanned.pieces.is_empty());
             match take_scanned(scanned, page)? {
-                Some(next) if !page.is_over() => from = next,
+                Some(next) if !page.is_over() => {
+                    (snapshot, from) = (kept.filter(|_| end.as_ref() == Some(&next)), next)
+                }
                 next => return Ok(next),
             }
         }
@@ -239,7 +280,7 @@ impl<'a, R: Reader> Execution<'a, R> {
 }
 
 /// Takes the pieces until the page is full. Returns where the scan goes on.
-fn take_scanned(Scanned { pieces, next }: Scanned, page: &mut Collector) -> Result<Option<ScanPosition>, Refusal> {
+fn take_scanned(Scanned { pieces, next, .. }: Scanned, page: &mut Collector) -> Result<Option<ScanPosition>, Refusal> {
     for piece in pieces {
         if let Some(from) = page.take(&piece)? {
             return Ok(Some(ScanPosition::Within { key: piece.key, from }));

@@ -11,6 +11,7 @@
 //! | | `index_rules` | what Cassandra refuses beside an index, and when it needs `ALLOW FILTERING` |
 //! | | `access`, `ordering`, `groups` | the other steps of the `plan`: which indexes are searched, the order, the groups |
 //! | each page | `execute`, `by_index`, `nearest`, `rows`, `view` | which reads are made, of which kind of table |
+//! | | `isolation` | how the reads of one partition see the same writes |
 //! | | `together`, `resorted` | when many rows of one partition take one read |
 //! | | `budget`, `warnings` | how much is read, when the page ends, and what the client is told about it |
 //! | each row | `collector` | the way of a row through the steps below |
@@ -27,6 +28,7 @@ mod filter;
 mod groups;
 mod index_rules;
 mod inputs;
+mod isolation;
 mod names;
 mod nearest;
 mod needed;

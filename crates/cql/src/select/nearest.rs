@@ -98,7 +98,7 @@ impl<R: Reader> Execution<'_, R> {
             let (slices, has_statics) = (self.slices.to_vec(), self.plan.has_statics);
             let (rows_max, bytes_max) = (RANKED_WHOLE_ROWS_MAX, READ_BYTES_MAX / 4);
             let first = RowSelection { slices, is_reverse: false, from: None, rows_max, bytes_max, has_statics };
-            let piece = self.rows.read(key, first).await?;
+            let piece = self.rows.read(key, first, Default::default()).await?;
             if piece.rest.is_none() {
                 page.take(&piece)?;
                 return Ok(true);

@@ -4,10 +4,12 @@ use crate::{
     definitions,
     system::{Named, SystemRow},
 };
-use kula_coordinator::{ReadAnswer, RowSelection, RowsAnswer, ScanAnswer, ScanPosition, ScanRowsAnswer, SearchAnswer};
+use kula_coordinator::{
+    Counted, Isolation, ReadAnswer, RowSelection, RowsAnswer, ScanAnswer, ScanPosition, ScanRowsAnswer, SearchAnswer,
+};
 use kula_index::IndexQuery;
 use kula_schema::Table;
-use kula_types::{DecoratedKey, PartitionKey, Token};
+use kula_types::{DecoratedKey, Mono, PartitionKey, Token};
 use std::{ops::RangeInclusive, sync::Arc};
 
 /// A range of rows of a table. The fields are those of `kula_coordinator::RowsScan`.
@@ -76,6 +78,22 @@ pub trait Reader {
         std::future::ready(false)
     }
 
+    /// The time against which `Counted::last_write` is compared; None before cluster format 8.
+    fn isolation_clock(&self) -> Option<Mono>;
+
+    /// Whether a page whose snapshot has failed with this error may be served by other replicas.
+    fn may_begin_again(&self, _error: &Self::Error) -> bool {
+        false
+    }
+
+    /// Whether a guardrail refuses a page for its tombstones.
+    fn limits_tombstones(&self) -> bool {
+        false
+    }
+
+    /// Begins the count of tombstones anew.
+    fn forget_tombstones(&self) {}
+
     /// A page of rows, which may lack all but these columns. None stands for all.
     fn read_rows(
         &self,
@@ -83,20 +101,17 @@ pub trait Reader {
         key: PartitionKey,
         selection: RowSelection,
         columns: Option<&kula_lattice::Columns>,
-    ) -> impl Future<Output = Result<RowsAnswer, Self::Error>>;
+        isolation: Isolation,
+    ) -> impl Future<Output = Result<Counted<RowsAnswer>, Self::Error>>;
 
-    fn scan_rows(&self, table: &Arc<Table>, scan: RowScan)
-    -> impl Future<Output = Result<ScanRowsAnswer, Self::Error>>;
-
-    /// As `scan_rows`, whose rows may lack all but these columns.
-    fn scan_columns(
+    /// A page of partitions, with `columns` as in `read_rows`.
+    fn scan_rows(
         &self,
         table: &Arc<Table>,
         scan: RowScan,
-        _columns: Option<&kula_lattice::Columns>,
-    ) -> impl Future<Output = Result<ScanRowsAnswer, Self::Error>> {
-        self.scan_rows(table, scan)
-    }
+        columns: Option<&kula_lattice::Columns>,
+        isolation: Isolation,
+    ) -> impl Future<Output = Result<Counted<ScanRowsAnswer>, Self::Error>>;
 
     /// Whether other nodes may stand in for the replicas of a table's partition. They keep no indexes.
     fn has_fallbacks(&self, _table: &definitions::Table) -> bool {

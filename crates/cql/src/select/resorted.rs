@@ -4,8 +4,8 @@
 use super::{
     execute::SelectError,
     inputs::{Cells, visible_value},
-    reader::Reader,
-    rows::{Content, Piece, Rows},
+    reader::{Reader, RowScan},
+    rows::{Content, Piece, Rows, Scanned},
 };
 use crate::{
     definitions::View,
@@ -13,12 +13,16 @@ use crate::{
         READ_ROWS_MAX, RESORTED_BYTES_MAX, RESORTED_ROWS_ASSUMED, RESORTED_ROWS_MIN, SLICE_BYTES_PER_READ,
         SLICE_ROWS_PER_READ,
     },
+    refusal::{Reason, Refusal},
 };
-use kula_coordinator::RowSelection;
+use kula_coordinator::{Isolation, RowSelection, ScanPosition, Snapshot};
 use kula_lattice::{CellId, Partition, Row, RowsBuilder, Slice, SortedMap, codec::ShownCells};
 use kula_types::{ClusteringKey, PartitionKey, Timestamp};
 use kula_values::key::ClusteringValues;
-use std::ops::{Bound, Range};
+use std::{
+    ops::{Bound, Range},
+    sync::Arc,
+};
 
 /// The first rows in the view's order among those that were read.
 struct FirstRows<'a> {
@@ -196,7 +200,7 @@ impl<'a> FirstRows<'a> {
             }
         }
         let content = Content::Stored(Partition { rows: rows.finish()?, ..Partition::default() });
-        Some(Piece { key: self.key.clone(), content, visible_at, rest })
+        Some(Piece::new(self.key.clone(), content, visible_at, rest))
     }
 }
 
@@ -216,7 +220,88 @@ pub(super) fn pick(page: &SortedMap<ClusteringKey, Row>, rows: &[&ClusteringKey]
     picked.collect()
 }
 
+/// The read of a table's partition after so many rows and bytes. The coordinator copies rows that span several pages of a
+/// replica, so each read asks for a little less than one.
+fn next_read(from: Option<Bound<ClusteringKey>>, rows: usize, bytes: usize) -> RowSelection {
+    let (slices, bytes_max) = (vec![Slice::all()], kula_coordinator::limits::ROWS_PAGE_BYTES_MAX);
+    let rows_max = (bytes_max * 7 / 8 * rows).checked_div(bytes).unwrap_or(RESORTED_ROWS_MIN).clamp(1, READ_ROWS_MAX);
+    RowSelection { slices, is_reverse: false, from, rows_max, bytes_max, has_statics: false }
+}
+
 impl<R: Reader> Rows<'_, R> {
+    fn no_rows_yet<'a>(&self, view: &'a View, key: &'a PartitionKey, selection: &RowSelection) -> FirstRows<'a> {
+        let mut first = FirstRows::new(view, key, selection);
+        if self.is_aggregated && (selection.rows_max == READ_ROWS_MAX || self.reader.limits_tombstones()) {
+            (first.rows_max, first.bytes_max) = (usize::MAX, RESORTED_BYTES_MAX);
+        }
+        first
+    }
+
+    /// The rows of a selection of the view, from a snapshot of the table's partition of any size.
+    pub(super) async fn read_resorted_in(
+        &self,
+        view: &View,
+        key: &PartitionKey,
+        selection: &RowSelection,
+        mut snapshot: Option<Arc<Snapshot>>,
+    ) -> Result<Piece, SelectError<R::Error>> {
+        let (mut first, mut from, mut rows, mut bytes) = (self.no_rows_yet(view, key, selection), None, 0, 0);
+        loop {
+            self.hold(first.bytes.max(first.buffer.len()))?;
+            let isolation = Isolation { reads_again: true, ..self.isolation(0, snapshot) };
+            let answer = self.read_whole_rows(&view.stored, key, next_read(from, rows, bytes), isolation).await?;
+            let (read, visible_at) = (&answer.page.partition.rows, answer.page.visible_at);
+            first.add(read, visible_at);
+            (rows, bytes) = (rows + read.len(), bytes + read.page_bytes());
+            (from, snapshot) = (answer.page.next, answer.snapshot);
+            if from.is_none() {
+                let damaged = || Refusal::from(Reason::rule("the materialized view", "has a row that cannot be read"));
+                return Ok(Piece { snapshot, ..first.into_piece(visible_at).ok_or_else(damaged)? });
+            }
+        }
+    }
+
+    /// As `scan_view`, by `read_resorted_in` of the table's partitions.
+    pub(super) async fn scan_resorted(
+        &self,
+        view: &View,
+        scan: RowScan,
+        mut snapshot: Option<Arc<Snapshot>>,
+    ) -> Result<Scanned, SelectError<R::Error>> {
+        let (rows_max, mut bytes_left) = (scan.rows_max.min(scan.rows_of_partition_max), scan.bytes_max);
+        let (mut keys, mut from, mut next) = (Vec::new(), None, Some(scan.from.clone()));
+        if let ScanPosition::Within { from: within, .. } = &scan.from {
+            from = Some(within.clone());
+        } else {
+            let listed = self.first_rows(&view.stored, scan).await?;
+            (keys, next) = (Vec::from_iter(listed.entries.into_iter().map(|entry| entry.key)), listed.next);
+        }
+        if let Some(ScanPosition::Within { key, .. }) = next.clone() {
+            keys.extend((keys.last() != Some(&key)).then(|| key.clone()));
+            next = Some(ScanPosition::After(key));
+        }
+        let mut pieces = Vec::new();
+        for key in keys {
+            let (slices, from, bytes_max) = (vec![Slice::all()], from.take(), bytes_left);
+            let selection = RowSelection { slices, is_reverse: false, from, rows_max, bytes_max, has_statics: false };
+            let mut piece = self.read_resorted_in(view, &key, &selection, snapshot.take()).await?;
+            let Content::Stored(partition) = &piece.content else { unreachable!("a view's table has rows") };
+            bytes_left = bytes_left.saturating_sub(partition.heap_bytes());
+            let (rest, kept) = (piece.rest.clone(), piece.snapshot.take());
+            pieces.push(piece);
+            match rest {
+                Some(from) => {
+                    return Ok(Scanned { pieces, next: Some(ScanPosition::Within { key, from }), snapshot: kept });
+                }
+                None if bytes_left == 0 => {
+                    return Ok(Scanned { pieces, next: Some(ScanPosition::After(key)), snapshot: None });
+                }
+                None => {}
+            }
+        }
+        Ok(Scanned { pieces, next, snapshot: None })
+    }
+
     /// The rows of a selection of the view. None if the partition has so many others that reading by candidates is cheaper.
     pub(super) async fn read_resorted(
         &self,
@@ -224,27 +309,19 @@ impl<R: Reader> Rows<'_, R> {
         key: &PartitionKey,
         selection: &RowSelection,
     ) -> Result<Option<Piece>, SelectError<R::Error>> {
-        let mut first = FirstRows::new(view, key, selection);
-        if self.is_aggregated && selection.rows_max == READ_ROWS_MAX {
-            (first.rows_max, first.bytes_max) = (usize::MAX, RESORTED_BYTES_MAX);
-        }
+        let mut first = self.no_rows_yet(view, key, selection);
         let (mut from, mut visible_at) = (None, Timestamp::MAX);
         let (mut rows, mut bytes, mut copied_bytes) = (0_usize, 0_usize, 0);
         loop {
             if self.hold(first.bytes.max(first.buffer.len())).is_err() {
                 return Ok(None);
             }
-            // The coordinator copies rows that span several pages of a replica, so each read asks for a little less than one.
-            let (slices, bytes_max) = (vec![Slice::all()], kula_coordinator::limits::ROWS_PAGE_BYTES_MAX);
-            let rows_max =
-                (bytes_max * 7 / 8 * rows).checked_div(bytes).unwrap_or(RESORTED_ROWS_MIN).clamp(1, READ_ROWS_MAX);
-            let next = RowSelection { slices, is_reverse: false, from, rows_max, bytes_max, has_statics: false };
-            let answer =
-                self.reader.read_rows(&view.stored, key.clone(), next, None).await.map_err(SelectError::Read)?;
+            let answer = self.read_for_view(view, key, next_read(from, rows, bytes)).await?;
             let read = &answer.partition.rows;
             first.add(read, answer.visible_at);
             (from, visible_at) = (answer.next, visible_at.min(answer.visible_at));
             if from.is_none() {
+                self.attempt.set_open(Some(key));
                 return Ok(first.into_piece(visible_at));
             }
             (rows, bytes) = (rows + read.len(), bytes + read.page_bytes());

@@ -3,6 +3,7 @@
 use super::{
     execute::SelectError,
     inputs::{Sibling, Times},
+    isolation::Attempt,
     plan::{Grouping, Plan},
     reader::{Reader, RowScan, RowSearch},
     typed,
@@ -10,16 +11,19 @@ use super::{
 use crate::{
     condition::in_key,
     definitions::{Source, TableIndex, View},
+    limits::READS_AT_ONCE,
     refusal::{Reason, Refusal},
     system::SystemRow,
     term::Context,
 };
 use bytes::Bytes;
-use kula_coordinator::{RowSelection, ScanPosition, SearchAnswer, shown_siblings};
+use kula_coordinator::{
+    Counted, Isolation, RowSelection, ScanPosition, ScanRowsAnswer, SearchAnswer, Snapshot, shown_siblings,
+};
 use kula_lattice::{Partition, Slice};
 use kula_placement::Partitioner;
 use kula_schema::Table;
-use kula_types::{ClusteringKey, DecoratedKey, PartitionKey, Timestamp, Token};
+use kula_types::{ClusteringKey, DecoratedKey, Mono, PartitionKey, Timestamp, Token};
 use kula_values::key::{clustering_key, partition_key};
 use std::{
     borrow::Cow,
@@ -38,6 +42,20 @@ pub(super) struct Piece {
     pub visible_at: Timestamp,
     /// Start of the rows that were not read yet; None if the piece reaches the end.
     pub rest: Option<Bound<ClusteringKey>>,
+    /// As in `Counted`.
+    pub snapshot: Option<Arc<Snapshot>>,
+    pub last_write: Option<Mono>,
+}
+
+impl Piece {
+    pub fn new(
+        key: PartitionKey,
+        content: Content,
+        visible_at: Timestamp,
+        rest: Option<Bound<ClusteringKey>>,
+    ) -> Piece {
+        Piece { key, content, visible_at, rest, snapshot: None, last_write: None }
+    }
 }
 
 /// Rows that exist, in clustering order.
@@ -54,6 +72,8 @@ pub(super) struct Scanned {
     pub pieces: Vec<Piece>,
     /// Start of the next scan; None at the end of the range.
     pub next: Option<ScanPosition>,
+    /// The snapshot of the partition in which `next` lies.
+    pub snapshot: Option<Arc<Snapshot>>,
 }
 
 /// The table of one request.
@@ -68,6 +88,7 @@ pub(super) struct Rows<'a, R> {
     pub is_aggregated: bool,
     /// Whether `read_resorted` has given up on a partition.
     pub is_too_wide: Cell<bool>,
+    pub attempt: Attempt,
 }
 
 enum Origin<'a> {
@@ -105,6 +126,7 @@ impl<'a, R: Reader> Rows<'a, R> {
             is_one_by_one: Cell::new(false),
             is_aggregated: matches!(plan.grouping, Grouping::All),
             is_too_wide: Cell::new(false),
+            attempt: Attempt::default(),
         })
     }
 
@@ -134,24 +156,30 @@ impl<'a, R: Reader> Rows<'a, R> {
     }
 
     /// Rows of one partition. A virtual table gives all that follow `selection.from`, whatever their number.
-    pub async fn read(&self, key: &PartitionKey, selection: RowSelection) -> Result<Piece, SelectError<R::Error>> {
-        let key = key.clone();
+    pub async fn read(
+        &self,
+        key: &PartitionKey,
+        selection: RowSelection,
+        isolation: Isolation,
+    ) -> Result<Piece, SelectError<R::Error>> {
+        let (key, is_of_snapshot) = (key.clone(), isolation.snapshot.is_some());
         match &self.origin {
             Origin::Stored(table) => {
-                let answer = self
-                    .reader
-                    .read_rows(table, key.clone(), selection, self.needed.as_deref())
-                    .await
-                    .map_err(SelectError::Read)?;
-                let content = Content::Stored(answer.partition);
-                Ok(Piece { key, content, visible_at: answer.visible_at, rest: answer.next })
+                let answer =
+                    self.reader.read_rows(table, key.clone(), selection, self.needed.as_deref(), isolation).await;
+                let Counted { page, snapshot, last_write, .. } =
+                    answer.map_err(|error| self.failed(error, is_of_snapshot))?;
+                let content = Content::Stored(page.partition);
+                Ok(Piece { key, content, visible_at: page.visible_at, rest: page.next, snapshot, last_write })
             }
             Origin::Bucket(table) => {
                 let answer = Box::pin(self.reader.read_bucket(table, key.clone())).await.map_err(SelectError::Read)?;
                 Ok(of_bucket(table, key, &answer.partition, answer.visible_at)?)
             }
             Origin::Typed(table) => Box::pin(self.read_typed(table, key)).await,
-            Origin::View(view) => Box::pin(self.read_view(view, self.decorated(key), selection)).await,
+            Origin::View(view) => {
+                Box::pin(self.read_view(view, self.decorated(key), selection, isolation.snapshot)).await
+            }
             Origin::Computed(computed) => {
                 let from = selection.from.unwrap_or(Bound::Unbounded);
                 let rest = match selection.is_reverse {
@@ -164,12 +192,14 @@ impl<'a, R: Reader> Rows<'a, R> {
         }
     }
 
-    pub async fn scan(&self, scan: RowScan) -> Result<Scanned, SelectError<R::Error>> {
+    pub async fn scan(&self, scan: RowScan, isolation: Isolation) -> Result<Scanned, SelectError<R::Error>> {
         match &self.origin {
             Origin::Stored(table) => {
                 let rows_max = if table.clustering.is_empty() { usize::MAX } else { scan.rows_of_partition_max };
-                let answer =
-                    self.reader.scan_columns(table, scan, self.needed.as_deref()).await.map_err(SelectError::Read)?;
+                let is_of_snapshot = isolation.snapshot.is_some();
+                let answer = self.reader.scan_rows(table, scan, self.needed.as_deref(), isolation).await;
+                let Counted { page: answer, snapshot, .. } =
+                    answer.map_err(|error| self.failed(error, is_of_snapshot))?;
                 let piece = |entry: kula_coordinator::ScanEntry| {
                     let rest = match &answer.next {
                         Some(ScanPosition::Within { key, from }) if *key == entry.key => Some(from.clone()),
@@ -177,15 +207,17 @@ impl<'a, R: Reader> Rows<'a, R> {
                         _ => entry.partition.rows.last_key().map(Bound::Excluded),
                     };
                     let content = Content::Stored(entry.partition);
-                    Piece { key: entry.key, content, visible_at: answer.visible_at, rest }
+                    Piece::new(entry.key, content, answer.visible_at, rest)
                 };
                 let pieces = answer.entries.into_iter().map(piece).collect();
-                Ok(Scanned { pieces, next: answer.next })
+                Ok(Scanned { pieces, next: answer.next, snapshot })
             }
             Origin::Bucket(table) => self.scan_bucket(table, scan).await,
             Origin::Typed(table) => self.scan_typed(table, scan).await,
-            Origin::View(view) => Box::pin(self.scan_view(view, scan)).await,
-            Origin::Computed(computed) => Ok(Scanned { pieces: self.scan_computed(computed, &scan), next: None }),
+            Origin::View(view) => Box::pin(self.scan_view(view, scan, isolation.snapshot)).await,
+            Origin::Computed(computed) => {
+                Ok(Scanned { pieces: self.scan_computed(computed, &scan), next: None, snapshot: None })
+            }
         }
     }
 
@@ -197,22 +229,25 @@ impl<'a, R: Reader> Rows<'a, R> {
     }
 
     async fn read_typed(&self, table: &Arc<Table>, key: PartitionKey) -> Result<Piece, SelectError<R::Error>> {
-        let answer =
-            self.reader.read_rows(table, key.clone(), typed::selection(), None).await.map_err(SelectError::Read)?;
+        let answer = self.read_whole_rows(table, &key, typed::selection(), Isolation::default()).await?.page;
         let content = Content::Bucket(typed::column(table, &answer)?);
-        Ok(Piece { key, content, visible_at: answer.visible_at, rest: None })
+        Ok(Piece::new(key, content, answer.visible_at, None))
     }
 
     /// Lists a few keys by their first rows, and reads each of them whole.
     async fn scan_typed(&self, table: &Arc<Table>, scan: RowScan) -> Result<Scanned, SelectError<R::Error>> {
-        const KEYS_AT_ONCE: usize = 16;
-        let first_rows = RowScan { rows_max: scan.rows_max.min(KEYS_AT_ONCE), rows_of_partition_max: 1, ..scan };
-        let answer = self.reader.scan_rows(table, first_rows).await.map_err(SelectError::Read)?;
+        let answer = self.first_rows(table, scan).await?;
         let mut pieces = Vec::with_capacity(answer.entries.len());
         for entry in answer.entries {
             pieces.push(self.read_typed(table, entry.key).await?);
         }
-        Ok(Scanned { pieces, next: answer.next })
+        Ok(Scanned { pieces, next: answer.next, snapshot: None })
+    }
+
+    /// The first row of each of a few partitions.
+    pub async fn first_rows(&self, table: &Arc<Table>, scan: RowScan) -> Result<ScanRowsAnswer, SelectError<R::Error>> {
+        let scan = RowScan { rows_max: scan.rows_max.min(READS_AT_ONCE), rows_of_partition_max: 1, ..scan };
+        Ok(self.reader.scan_rows(table, scan, None, Isolation::default()).await.map_err(SelectError::Read)?.page)
     }
 
     /// A bucket is listed from its beginning or after a key. So some keys before a first token are read and passed over.
@@ -235,7 +270,7 @@ impl<'a, R: Reader> Rows<'a, R> {
         let entries = answer.entries.into_iter().filter(|entry| tokens.contains(&entry.token));
         let pieces = entries.map(|entry| of_bucket(table, entry.key, &entry.partition, answer.visible_at));
         let next = answer.next.filter(|next| self.partitioner.token(next) <= scan.through);
-        Ok(Scanned { pieces: pieces.collect::<Result<_, _>>()?, next: next.map(ScanPosition::After) })
+        Ok(Scanned { pieces: pieces.collect::<Result<_, _>>()?, next: next.map(ScanPosition::After), snapshot: None })
     }
 
     fn scan_computed(&self, computed: &Computed, scan: &RowScan) -> Vec<Piece> {
@@ -283,7 +318,7 @@ fn of_bucket(table: &Table, key: PartitionKey, partition: &Partition, visible_at
         }
         None => None,
     };
-    Ok(Piece { key, content: Content::Bucket(sibling), visible_at, rest: None })
+    Ok(Piece::new(key, Content::Bucket(sibling), visible_at, None))
 }
 
 impl Computed {
@@ -304,6 +339,6 @@ impl Computed {
     fn piece(&self, id: &DecoratedKey, is_wanted: impl Fn(&ClusteringKey) -> bool) -> Piece {
         let rows = self.partitions.get(id).into_iter().flatten().filter(|(key, _)| is_wanted(key));
         let content = Content::Computed(rows.map(|(key, row)| (key.clone(), row.clone())).collect());
-        Piece { key: id.key.clone(), content, visible_at: self.at, rest: None }
+        Piece::new(id.key.clone(), content, self.at, None)
     }
 }

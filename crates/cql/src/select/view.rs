@@ -5,6 +5,7 @@ use super::{
     by_index::one_row,
     execute::SelectError,
     inputs::Cells,
+    isolation::of_candidates,
     reader::{Reader, RowScan, RowSearch},
     resorted::{key_cell, pick},
     rows::{Content, Piece, Rows, Scanned},
@@ -15,7 +16,7 @@ use crate::{
     limits::{READS_AT_ONCE, RESORTED_ROWS_MIN},
     refusal::{Reason, Refusal},
 };
-use kula_coordinator::{RowSelection, ScanPosition};
+use kula_coordinator::{Isolation, RowSelection, RowsAnswer, ScanPosition, Snapshot};
 use kula_index::{
     Leading, TermRange,
     limits::{CANDIDATES_MAX, RANGES_MAX},
@@ -27,6 +28,7 @@ use kula_values::Order;
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::{Bound, RangeInclusive},
+    sync::Arc,
 };
 
 /// The part of a view that one read asks for.
@@ -72,7 +74,11 @@ impl<R: Reader> Rows<'_, R> {
         view: &View,
         key: DecoratedKey,
         selection: RowSelection,
+        snapshot: Option<Arc<Snapshot>>,
     ) -> Result<Piece, SelectError<R::Error>> {
+        if is_isolated(view) && self.attempt.avoids_candidates() {
+            return self.read_resorted_in(view, &key.key, &selection, snapshot).await;
+        }
         let RowSelection { ref slices, is_reverse, ref from, rows_max, bytes_max, .. } = selection;
         let from = from.as_ref().map_or(Bound::Unbounded, Bound::as_ref);
         let rest = if is_reverse {
@@ -98,15 +104,33 @@ impl<R: Reader> Rows<'_, R> {
         let Gathered { rows, reached, visible_at } = gathering.run(first).await?;
         let rows = rows.into_iter().map(|((_, row), cells)| (row, cells)).collect();
         let rest = reached.filter(|_| !view.key.clustering.is_empty()).map(|(_, row)| Bound::Excluded(row));
-        Ok(Piece {
-            key: key.key,
-            content: Content::Stored(Partition { rows, ..Partition::default() }),
-            visible_at,
-            rest,
-        })
+        Ok(Piece::new(key.key, Content::Stored(Partition { rows, ..Partition::default() }), visible_at, rest))
     }
 
-    pub(super) async fn scan_view(&self, view: &View, scan: RowScan) -> Result<Scanned, SelectError<R::Error>> {
+    /// Rows of a view's table. The page begins again if they may not fit the view's candidates any more.
+    pub(super) async fn read_for_view(
+        &self,
+        view: &View,
+        key: &PartitionKey,
+        selection: RowSelection,
+    ) -> Result<RowsAnswer, SelectError<R::Error>> {
+        let isolation = if is_isolated(view) { of_candidates(&view.stored) } else { Isolation::default() };
+        let answer = self.read_whole_rows(&view.stored, key, selection, isolation).await?;
+        if self.attempt.is_changed(key, answer.last_write) {
+            return Err(SelectError::Changed);
+        }
+        Ok(answer.page)
+    }
+
+    pub(super) async fn scan_view(
+        &self,
+        view: &View,
+        scan: RowScan,
+        snapshot: Option<Arc<Snapshot>>,
+    ) -> Result<Scanned, SelectError<R::Error>> {
+        if is_isolated(view) && self.attempt.avoids_candidates() {
+            return self.scan_resorted(view, scan, snapshot).await;
+        }
         let RowScan { from, through, rows_max, rows_of_partition_max, bytes_max, .. } = scan;
         let (first, start) = match from {
             ScanPosition::From(token) => (token, Vec::new()),
@@ -133,15 +157,20 @@ impl<R: Reader> Rows<'_, R> {
             let last = last.or(reached.as_ref().filter(|(own, _)| *own == key).map(|(_, row)| row));
             let rest = last.filter(|_| has_rows).cloned().map(Bound::Excluded);
             let content = Content::Stored(Partition { rows: rows.into_iter().collect(), ..Partition::default() });
-            Piece { key: key.key, content, visible_at, rest }
+            Piece::new(key.key, content, visible_at, rest)
         };
         let pieces = partitions.into_iter().map(piece).collect();
         let next = reached.map(|(DecoratedKey { key, .. }, row)| match has_rows {
             true => ScanPosition::Within { key, from: Bound::Excluded(row) },
             false => ScanPosition::After(key),
         });
-        Ok(Scanned { pieces, next })
+        Ok(Scanned { pieces, next, snapshot: None })
     }
+}
+
+/// Whether one write to the table can change several rows of one partition of the view.
+fn is_isolated(view: &View) -> bool {
+    view.key.keeps_partitions() && !view.stored.clustering.is_empty()
 }
 
 /// Keeps the parts of the ranges that lie within another.
@@ -192,6 +221,7 @@ impl<'a, 'r, R: Reader> Gathering<'a, 'r, R> {
             let mut rest = &candidates[..];
             while !rest.is_empty() {
                 let done = self.check(rest).await?;
+                self.rows.attempt.set_open(Some(&rest[done - 1].row.0));
                 let reached = rest.split_off(..done).and_then(<[_]>::last).and_then(|it| it.place.clone());
                 passed += done;
                 let is_enough = self.confirmed >= self.wanted.rows_max || self.bytes >= self.wanted.bytes_max;
@@ -242,9 +272,17 @@ impl<'a, 'r, R: Reader> Gathering<'a, 'r, R> {
         let (after, through) = (DecoratedKey::before(*self.wanted.tokens.start()), *self.wanted.tokens.end());
         let order = if is_reverse { Order::Descending } else { Order::Ascending };
         let search = RowSearch { search: self.view.key.query(ranges, order), after, through, count_max };
+        self.rows.begin_search();
         let answer = self.rows.reader.search_rows(&self.view.stored, search).await.map_err(SelectError::Read)?;
         let answer =
             answer.ok_or_else(|| Refusal::from(Reason::rule("the materialized view", "was dropped meanwhile")))?;
+        // A row may have moved to a place that an earlier search has passed.
+        let open = self.rows.attempt.open().filter(|_| is_isolated(self.view));
+        if let Some(key) = open.filter(|key| self.wanted.tokens.contains(&self.rows.token(key)))
+            && self.rows.has_changed(&self.view.stored, &key).await?
+        {
+            return Err(SelectError::Changed);
+        }
         let mut leading = Leading::new(count_max, order);
         answer.candidates.iter().for_each(|candidate| leading.add(candidate.key.as_bytes()));
         let is_cut = leading.is_full();
@@ -268,8 +306,7 @@ impl<'a, 'r, R: Reader> Gathering<'a, 'r, R> {
             {
                 self.rows.hold(self.bytes + self.key_bytes)?;
                 selection.bytes_max = selection.bytes_max.min(self.wanted.bytes_max / 4);
-                let answer =
-                    self.rows.reader.read_rows(table, key.clone(), selection, None).await.map_err(SelectError::Read)?;
+                let answer = self.rows.read_for_view(self.view, key, selection).await?;
                 let covered = together.covered(&rows, answer.next.as_ref());
                 for (cells, row) in
                     pick(&answer.partition.rows, &rows[..covered]).into_iter().zip(rows.drain(..covered))
@@ -320,14 +357,8 @@ impl<'a, 'r, R: Reader> Gathering<'a, 'r, R> {
     async fn read_row(&self, (key, row): &(PartitionKey, ClusteringKey)) -> Result<Piece, SelectError<R::Error>> {
         let table = &self.view.stored;
         let selection = one_row((!table.clustering.is_empty()).then_some(row), false);
-        let answer =
-            self.rows.reader.read_rows(table, key.clone(), selection, None).await.map_err(SelectError::Read)?;
-        Ok(Piece {
-            key: key.clone(),
-            content: Content::Stored(answer.partition),
-            visible_at: answer.visible_at,
-            rest: None,
-        })
+        let answer = self.rows.read_for_view(self.view, key, selection).await?;
+        Ok(Piece::new(key.clone(), Content::Stored(answer.partition), answer.visible_at, None))
     }
 
     /// Puts a row of the table under the key that it has now, if that lies in the ranges.

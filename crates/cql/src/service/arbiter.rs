@@ -71,7 +71,7 @@ pub(crate) async fn free_claims(cluster: Cluster<'_>, schema: &Schema) -> Result
             bytes_max: ROWS_ANSWER_BYTES_MAX,
             has_statics: false,
         };
-        let page = cluster.scan_rows(&table, scan).await?;
+        let page = cluster.scan_rows(&table, scan, None, Default::default()).await?.page;
         for entry in
             page.entries.iter().filter(|it| it.partition.has_values() && schema.is_claim_of_dropped_type(&it.key.0))
         {

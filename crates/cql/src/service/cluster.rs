@@ -18,8 +18,8 @@ use crate::{
 use kula_actor::{Lost, Pending, Reply};
 use kula_coordinator::{
     AnswerCost, Cancellation, CellChange, Change, ClientDate, CoordinatorError, Coordinators, Counted, IndexSearch,
-    KeyRead, KeyWrite, KeysScan, ReadAnswer, ReadForm, RowAction, RowSelection, RowsAnswer, RowsScan, ScanAnswer,
-    ScanPosition, ScanRowsAnswer, SearchAnswer, Tombstones,
+    Isolation, KeyRead, KeyWrite, KeysScan, ReadAnswer, ReadForm, RowAction, RowSelection, RowsAnswer, RowsScan,
+    ScanAnswer, ScanPosition, ScanRowsAnswer, SearchAnswer, Tombstones,
 };
 use kula_crdt::{Request, Target};
 use kula_resources::{Kind, cost};
@@ -30,6 +30,15 @@ use std::{
     sync::Arc,
     time::Duration,
 };
+
+/// The tombstones that the reads of a page have passed.
+#[derive(Default)]
+pub struct TombstoneCount {
+    /// Those since `Reader::forget_tombstones`, by which the page may fail.
+    present: Cell<usize>,
+    /// The highest of the page's counts, of which the client is warned.
+    pub highest: Cell<usize>,
+}
 
 #[derive(Clone, Copy)]
 pub struct Cluster<'a> {
@@ -49,7 +58,7 @@ pub struct Cluster<'a> {
     /// As in `Reader::set_together`; None unless a page of a `SELECT` is read.
     pub are_together: Option<&'a Cell<bool>>,
     /// The tombstones that the page's reads pass; None unless a page of a `SELECT` is read.
-    pub tombstones: Option<&'a Cell<usize>>,
+    pub tombstones: Option<&'a TombstoneCount>,
     /// The end of `USING TIMEOUT`, which is the deadline of all requests of the statement.
     pub until: Option<Mono>,
     /// The end of the statement's time limit, which no deadline passes.
@@ -95,12 +104,12 @@ impl<'a> Cluster<'a> {
         if self.tombstones.is_some() { Tombstones::Counted } else { Tombstones::Dropped }
     }
 
-    /// The page of an answer, whose tombstones are added to those of the statement.
-    fn count<T>(&self, answer: Counted<T>) -> T {
-        if let Some(sum) = self.tombstones {
-            sum.set(sum.get() + answer.tombstones);
+    /// Adds the tombstones of an answer to those of the statement.
+    fn count<T>(&self, answer: &Counted<T>) {
+        if let Some(TombstoneCount { present, highest }) = self.tombstones {
+            present.set(present.get() + answer.tombstones);
+            highest.set(highest.get().max(present.get()));
         }
-        answer.page
     }
 
     fn cancellation(&self) -> Cancellation {
@@ -129,7 +138,7 @@ impl<'a> Cluster<'a> {
     }
 
     fn too_many_tombstones(&self) -> Option<crate::guardrails::Breach> {
-        let count = self.tombstones.map(Cell::get).filter(|count| *count > 0)?;
+        let count = self.tombstones.map(|count| count.present.get()).filter(|count| *count > 0)?;
         self.connection.shared.parts.guardrails.peek().of_tombstones(count)
     }
 
@@ -268,25 +277,27 @@ impl<'a> Cluster<'a> {
         &self,
         table: &Arc<Table>,
         scan: RowScan,
-        columns: Option<&kula_lattice::Columns>,
+        (columns, isolation): (Option<&kula_lattice::Columns>, Isolation),
         is_of_own_copy: bool,
-    ) -> Result<ScanRowsAnswer, ErrorMessage> {
+    ) -> Result<Counted<ScanRowsAnswer>, ErrorMessage> {
         let RowScan { from, through, rows_max, rows_of_partition_max, bytes_max, has_statics } = scan;
         let send = |deadline, reply| {
             let mut scan = RowsScan::new(table.clone(), from, through, self.level, deadline, reply);
             (scan.rows_max, scan.rows_of_partition_max) = (rows_max, rows_of_partition_max);
             (scan.bytes_max, scan.has_statics) = (bytes_max, has_statics);
             (scan.tombstones, scan.is_of_own_copy) = (self.tombstones(), is_of_own_copy);
-            (scan.columns, scan.cancellation) = (columns.cloned(), self.cancellation());
+            (scan.columns, scan.isolation, scan.cancellation) = (columns.cloned(), isolation, self.cancellation());
             self.coordinators().list_rows(scan);
         };
-        let answer = self.read(Kind::Scan, None, send).await.map(|answer| self.count(answer));
+        let answer = self.read(Kind::Scan, None, send).await;
         if let Some(trace) = self.trace {
-            trace.note("scan", table, answer.as_ref().map(|answer| (answer.timing, &[][..])));
+            trace.note("scan", table, answer.as_ref().map(|answer| (answer.page.timing, &[][..])));
         }
-        let answer = answer.map_err(|failure| self.failed(&failure))?;
+        let mut answer = answer.map_err(|failure| self.failed(&failure))?;
+        self.count(&answer);
         self.check_tombstones()?;
-        Ok(ScanRowsAnswer { visible_at: self.visible_at(answer.visible_at), ..answer })
+        answer.page.visible_at = self.visible_at(answer.page.visible_at);
+        Ok(answer)
     }
 
     fn failed(&self, failure: &Failure) -> ErrorMessage {
@@ -436,13 +447,34 @@ impl Reader for Cluster<'_> {
         is_overloaded
     }
 
+    fn isolation_clock(&self) -> Option<Mono> {
+        self.coordinators().ring().peek().isolates_pages().then(|| self.coordinators().clock().mono())
+    }
+
+    fn may_begin_again(&self, error: &ErrorMessage) -> bool {
+        use protocol::ErrorKind::{Overloaded, ReadFailure, ReadTimeout, Unavailable};
+        matches!(error.kind, Overloaded | ReadFailure { .. } | ReadTimeout { .. } | Unavailable { .. })
+            && !self.request.is_some_and(|request| request.is_held_back.get())
+            && self.too_many_tombstones().is_none()
+            && self.check_time().is_ok()
+    }
+
+    fn limits_tombstones(&self) -> bool {
+        self.connection.shared.parts.guardrails.peek().tombstone_failure_threshold > 0
+    }
+
+    fn forget_tombstones(&self) {
+        self.tombstones.inspect(|count| count.present.set(0));
+    }
+
     async fn read_rows(
         &self,
         table: &Arc<Table>,
         key: PartitionKey,
         selection: RowSelection,
         columns: Option<&kula_lattice::Columns>,
-    ) -> Result<RowsAnswer, ErrorMessage> {
+        isolation: Isolation,
+    ) -> Result<Counted<RowsAnswer>, ErrorMessage> {
         self.guard_partition(table, &key)?;
         let counters = table.has_entries().then(|| Target { table: table.clone(), key: key.clone() });
         // Narrowed rows tell which of them exist at the coordinator's time, and at no later one.
@@ -456,35 +488,34 @@ impl Reader for Cluster<'_> {
                 (read.columns, read.tombstones) = (columns.cloned(), self.tombstones());
                 read.takes_turns = !self.are_together.is_some_and(Cell::get);
                 read.wants_reports = self.trace.is_some();
-                read.cancellation = self.cancellation();
+                (read.isolation, read.cancellation) = (isolation, self.cancellation());
                 self.coordinators().read_key(read);
             };
             self.read(Kind::Read, None, send).await
         };
-        let answer = answer.map(|answer| self.count(answer));
         if let Some(trace) = self.trace {
-            trace.note("read", table, answer.as_ref().map(|answer| (answer.timing, &answer.replicas[..])));
+            trace.note("read", table, answer.as_ref().map(|answer| (answer.page.timing, &answer.page.replicas[..])));
         }
-        let answer = answer.map_err(|failure| self.failed(&failure))?;
+        let mut answer = answer.map_err(|failure| self.failed(&failure))?;
+        self.count(&answer);
         self.check_tombstones()?;
+        let page = &mut answer.page;
         if let Some(target) = counters {
-            self.connection.shared.parts.crdts.fold_what_was_read(&target, &answer.partition, answer.visible_at);
+            self.connection.shared.parts.crdts.fold_what_was_read(&target, &page.partition, page.visible_at);
         }
-        Ok(RowsAnswer { visible_at: self.visible_at(answer.visible_at), ..answer })
+        page.visible_at = self.visible_at(page.visible_at);
+        Ok(answer)
     }
 
-    async fn scan_rows(&self, table: &Arc<Table>, scan: RowScan) -> Result<ScanRowsAnswer, ErrorMessage> {
-        self.scan_columns(table, scan, None).await
-    }
-
-    async fn scan_columns(
+    async fn scan_rows(
         &self,
         table: &Arc<Table>,
         scan: RowScan,
         columns: Option<&kula_lattice::Columns>,
-    ) -> Result<ScanRowsAnswer, ErrorMessage> {
+        isolation: Isolation,
+    ) -> Result<Counted<ScanRowsAnswer>, ErrorMessage> {
         self.guard_scan(table, &scan.from, scan.through)?;
-        self.list_rows(table, scan, columns, false).await
+        self.list_rows(table, scan, (columns, isolation), false).await
     }
 
     fn has_fallbacks(&self, table: &definitions::Table) -> bool {

@@ -127,7 +127,7 @@ async fn first_rows(
         bytes_max,
         has_statics: false,
     };
-    let answer = cluster.read_rows(table, key.clone(), selection, None).await?;
+    let answer = cluster.read_rows(table, key.clone(), selection, None, Default::default()).await?.page;
     Ok(answer.partition.view(answer.visible_at, None))
 }
 

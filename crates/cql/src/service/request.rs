@@ -4,7 +4,7 @@ use super::{
     arbiter::ClusterArbiter,
     caller::{self, Caller, Origin},
     client_clock,
-    cluster::Cluster,
+    cluster::{Cluster, TombstoneCount},
     conditional::{self, serial_of},
     connection::Connection,
     data_use,
@@ -532,7 +532,7 @@ impl Request {
         running: Option<&Running<'_>>,
     ) -> Result<QueryResult, ErrorMessage> {
         let (memory, are_together) = (RefCell::new(None), Cell::new(false));
-        let (bound, tombstones) = (bind(statement, &parameters.values)?, Cell::new(0));
+        let (bound, tombstones) = (bind(statement, &parameters.values)?, TombstoneCount::default());
         let cluster = self.within(self.cluster(&parameters.options)?, statement.timeout(&bound)?);
         let cluster = Cluster {
             page_memory: Some(&memory),
@@ -581,17 +581,18 @@ impl Request {
         let page = page.map_err(|error| match error {
             SelectError::Refused(refusal) => statement.refused(&refusal),
             SelectError::Read(error) => error,
+            SelectError::Changed => unreachable!("such a page begins again"),
         })?;
         let is_many = |count: &usize| {
             (1..*count as u64).contains(&self.shared().parts.guardrails.peek().tombstone_warn_threshold)
         };
-        let many = Some(tombstones.get()).filter(|count| *count > 0).filter(is_many);
+        let many = Some(tombstones.highest.get()).filter(|count| *count > 0).filter(is_many);
         self.warnings.borrow_mut().extend(page.warnings(plan, many));
         if many.is_some()
             && let Source::Rows(table) | Source::Typed(table) = &plan.table.source
         {
             let (meter, now) = (&self.shared().parts.usage.statements, cluster.coordinators().clock().mono());
-            meter.record_tombstones(table.id, timing::shown(statement), tombstones.get() as u64, now);
+            meter.record_tombstones(table.id, timing::shown(statement), tombstones.highest.get() as u64, now);
         }
         let next = page.next.as_deref();
         let with_progress = next.zip(running).filter(|_| cluster.coordinators().ring().peek().forgets_history());

@@ -102,7 +102,7 @@ async fn search(cluster: Cluster<'_>, log: &Arc<Table>, tokens: Tokens, copies: 
             bytes_max: ROWS_ANSWER_BYTES_MAX,
             has_statics: false,
         };
-        let page = cluster.list_rows(log, scan, None, copies == Copies::Own).await?;
+        let page = cluster.list_rows(log, scan, Default::default(), copies == Copies::Own).await?.page;
         for entry in &page.entries {
             match batch_log::record_in(log, &entry.partition, page.visible_at) {
                 Some(Ok(record)) if batch_log::is_old(&record, page.visible_at) => match copies {

@@ -100,7 +100,7 @@ async fn read_list(cluster: Cluster<'_>, table: &Arc<Table>, list: &ListOf) -> R
         bytes_max: ROWS_ANSWER_BYTES_MAX,
         has_statics: list.row.is_none(),
     };
-    let answer = cluster.read_rows(table, list.key.clone(), selection, None).await?;
+    let answer = cluster.read_rows(table, list.key.clone(), selection, None, Default::default()).await?.page;
     let view = answer.partition.view(answer.visible_at, table.floor());
     let row = if list.row.is_none() { Some(&view.statics) } else { view.rows.first().map(|(_, row)| row) };
     let cells = row.into_iter().flat_map(|row| &row.cells).filter(|(id, _)| id.column == list.column);

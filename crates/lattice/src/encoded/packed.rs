@@ -8,7 +8,7 @@ use kula_types::Timestamp;
 use std::ops::Range;
 
 /// The caller keeps the rows in the order of their keys, and splits them once they are full.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct PackedRows {
     /// Invariant: the entries of all rows, without gaps.
     bytes: Vec<u8>,

@@ -11,6 +11,7 @@ use kula_types::{ClusteringKey, Timestamp};
 use std::num::NonZeroU16;
 
 /// Any row with its clustering key, in one buffer of its own, and with what a page needs to know about it.
+#[derive(Clone)]
 pub struct EncodedRow {
     pub(super) entry: Box<[u8]>,
     pub(super) page_bytes: u32,

@@ -106,6 +106,7 @@ impl From<Response> for Outcome {
             Response::Digest { digest } => Outcome::Digest { digest },
             Response::Range(page) => Outcome::Range(page),
             Response::Candidates(page) => Outcome::Range(page.into()),
+            Response::Aged(_, response) => (*response).into(),
             Response::Sealed(_) | Response::OtherSeals(_) => unreachable!("an `Op` names no seal"),
         }
     }

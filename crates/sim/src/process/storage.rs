@@ -132,7 +132,8 @@ impl Process {
                 op.reply.send(Ok(kula_lattice::SlicePage::empty(op.slice)));
                 continue;
             }
-            if let Ok(Some(read)) = self.storage.shards[shard].read(op, None) {
+            let now = self.now();
+            if let Ok(Some(read)) = self.storage.shards[shard].read(op, None, now) {
                 step.later.push((step.random.next() % (5 * MILLISECOND), Message::RunRead { read: Box::new(read) }));
             }
         }

@@ -412,6 +412,7 @@ impl Actor for ShardActor {
         self.watch_sstables();
         ctx.run_interval(limits::SURVEY_EVERY, |actor, ctx| {
             let (now, lowest_clock) = (actor.clock.mono(), actor.clock.lowest());
+            actor.machine.shard().trim_snapshots(now);
             actor.step(ctx, |machine, effects| machine.survey(now, lowest_clock, effects));
         });
     }
@@ -469,7 +470,7 @@ impl Handler<ShardReads> for ShardActor {
         for read in reads {
             self.metrics.read();
             let read = watch_read(&mut self.meters, self.machine.shard(), read, now);
-            match self.machine.read(read, shared.as_ref()) {
+            match self.machine.read(read, shared.as_ref(), now) {
                 Ok(None) => {}
                 Ok(Some(read)) => self.read_elsewhere(read, ctx),
                 Err(error) => self.say_damage(&error),

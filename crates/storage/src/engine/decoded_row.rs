@@ -19,7 +19,7 @@ const CELL_BYTES: [usize; 2] = [3, 32];
 
 type Cells = SortedMap<CellId, Cell>;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct DecodedRow {
     /// The floor, the marker and the floors of collections.
     head: Row,
@@ -34,7 +34,7 @@ pub(super) struct DecodedRow {
 }
 
 /// Neighbouring cells.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Leaf {
     cells: Cells,
     /// An upper bound for their timestamps.

@@ -14,6 +14,7 @@ use kula_types::{ClusteringKey, Key};
 /// Allowance for the allocator's rounding of a buffer.
 const ROUNDING_BYTES: usize = 8;
 
+#[derive(Clone)]
 pub(super) enum StoredRow {
     Encoded(EncodedRow),
     Decoded(Box<(ClusteringKey, DecodedRow)>),

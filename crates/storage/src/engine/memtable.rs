@@ -45,14 +45,14 @@ pub struct Memtable {
 
 /// A partition whose rows can be joined one by one.
 #[derive(Default)]
-struct Entry {
+pub(super) struct Entry {
     head: Option<Box<Head>>,
     rows: Rows,
     arrivals: Arrivals,
 }
 
 /// The parts of a partition beside its rows, which most partitions lack.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Head {
     floor: Option<Key>,
     statics: Option<Box<DecodedRow>>,
@@ -114,16 +114,12 @@ impl Memtable {
         limit: SliceLimit,
         terms: &BlockTerms,
     ) -> Option<SlicePage> {
-        let (entry, columns) = (self.tables.get(&table)?.get(key)?, terms.columns.as_ref());
-        if let Some(slices) = &terms.slices {
-            return Some(entry.page_of_slices(slice, slices, limit, columns));
-        }
-        let covers = entry.covered(slice, limit);
-        let mut partition = entry.partition(&covers, columns);
-        if planted(Mutant::SliceWithoutRanges) && !covers.is_all() {
-            partition.ranges = RangeFloors::new();
-        }
-        Some(SlicePage { partition, covers })
+        Some(self.entry(table, key)?.page_on(slice, limit, terms))
+    }
+
+    #[inline]
+    pub(super) fn entry(&self, table: TableId, key: &DecoratedKey) -> Option<&Entry> {
+        self.tables.get(&table)?.get(key)
     }
 
     pub(super) fn contains(&self, table: TableId, key: &DecoratedKey) -> bool {
@@ -223,6 +219,41 @@ impl Memtable {
 }
 
 impl Entry {
+    #[inline]
+    pub(super) fn page_on(&self, slice: &Slice, limit: SliceLimit, terms: &BlockTerms) -> SlicePage {
+        let columns = terms.columns.as_ref();
+        if let Some(slices) = &terms.slices {
+            return self.page_of_slices(slice, slices, limit, columns);
+        }
+        let covers = self.covered(slice, limit);
+        let mut partition = self.partition(&covers, columns);
+        if planted(Mutant::SliceWithoutRanges) && !covers.is_all() {
+            partition.ranges = RangeFloors::new();
+        }
+        SlicePage { partition, covers }
+    }
+
+    /// A copy for reads of a slice, which later writes do not change.
+    pub(super) fn share(&self, slice: &Slice) -> Entry {
+        let rows = match &self.rows {
+            Rows::One(row) => Rows::One(row.clone()),
+            Rows::Many(rows) if !slice.is_void() => Rows::Many(Box::new(rows.share(slice))),
+            Rows::None | Rows::Many(_) => Rows::None,
+        };
+        Entry { head: self.head.clone(), rows, arrivals: Arrivals::default() }
+    }
+
+    /// The memory of a copy, without the leaves that it shares.
+    pub(super) fn own_bytes(&self) -> usize {
+        let of_head = |head: &Head| head.ranges.heap_bytes() + head.statics.as_ref().map_or(0, |row| row.heap_bytes());
+        size_of::<Entry>() + self.head.as_deref().map_or(0, of_head) + self.rows.heap_bytes()
+    }
+
+    /// As `WideRows::shared_bytes`.
+    pub(super) fn shared_bytes(&self) -> usize {
+        if let Rows::Many(rows) = &self.rows { rows.shared_bytes() } else { 0 }
+    }
+
     /// `note_large` gets each changed row that is or was large. `encoded_bytes` is the length of the delta's buffer.
     fn join(
         &mut self,

@@ -12,7 +12,7 @@ const LEAF_BYTES: usize = 2 * size_of::<(ClusteringKey, RangeFloors)>();
 /// Steps that a leaf may have only because it was cut out: its first and its last.
 const CUT_STEPS: usize = 2;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct RangeLeaves {
     /// Invariant: each leaf has the floors before its key, from the key before on.
     bounded: BTreeMap<ClusteringKey, RangeFloors>,

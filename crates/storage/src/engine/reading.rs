@@ -3,6 +3,7 @@
 //! readable while it is open.
 
 use super::{
+    read_snapshots::PendingSnapshot,
     scan::{PageBudget, Scan, ScanOptions},
     settings::ReadPurge,
     sstable::{BlockTerms, Contents, Glance, ScanLimits, Sstable, SstableError},
@@ -35,6 +36,7 @@ pub struct SliceRead {
     /// Purge of the answer; None if the table has no seal, or if the read lacks some of the SSTables.
     pub(crate) purge: Option<ReadPurge>,
     pub(super) terms: BlockTerms,
+    pub(super) snapshot: Option<PendingSnapshot>,
 }
 
 /// A read of a page of a table's partitions, after one key and up to a token.
@@ -106,7 +108,9 @@ impl SliceRead {
     pub fn run(mut self) -> Result<SlicePage, StorageError> {
         join_sstables(&mut self.found, &self.sstables, &self.key, self.limit, true, &self.terms)
             .map_err(|error| StorageError::of_sstable(self.shard, self.table, error))?;
-        Ok(finish_page(self.key.token, self.found, self.limit, self.purge, &self.terms))
+        let page = finish_page(self.key.token, self.found, self.limit, self.purge, &self.terms);
+        self.snapshot.into_iter().for_each(|snapshot| snapshot.keep_if_cut(&page.covers));
+        Ok(page)
     }
 }
 

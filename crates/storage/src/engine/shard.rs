@@ -16,6 +16,7 @@ mod outranking;
 mod purge;
 mod reads;
 mod repair;
+mod snapshots;
 mod survey;
 mod totals;
 mod unsealed;
@@ -32,12 +33,14 @@ use super::{
     flush::{FlushJob, Flushed},
     hash_tree::HashTrees,
     incomplete::Incomplete,
+    last_writes::LastWrites,
     layout,
     link::LinkJob,
     loss::{self, LossSearch, LossStep},
     manifest_log::{LiveManifest, ManifestWriter},
     memtable::Memtable,
     owned::OwnedTokens,
+    read_snapshots::ReadSnapshots,
     reading::SliceRead,
     scrub::{BlockId, ScrubJob},
     settings::{HorizonsByTable, SchemaSettings, Seals, SettingsByTable},
@@ -122,6 +125,8 @@ pub struct Shard {
     agreed_seals: Arc<Seals>,
     /// The closed sets that rounds are comparing.
     pinned: Vec<Pinned>,
+    snapshots: ReadSnapshots,
+    last_writes: LastWrites,
     indexes: indexes::ShardIndexes,
     incomplete: Arc<Incomplete>,
     /// A job other than a flush holds the manifest (an edit, or hard links for a snapshot), so no flush may begin.
@@ -180,6 +185,8 @@ impl Shard {
             trees: HashTrees::default(),
             agreed_seals: Arc::default(),
             pinned: Vec::new(),
+            snapshots: ReadSnapshots::default(),
+            last_writes: LastWrites::default(),
             indexes: indexes::ShardIndexes::default(),
             incomplete: Arc::default(),
             is_editing: false,
@@ -201,6 +208,9 @@ impl Shard {
         assert!(until >= self.manifest.flushed, "a record that is in tables is not joined again");
         self.trees.mark(mutation.table, mutation.token);
         self.index_write(&mutation);
+        if !self.settings.indexes(mutation.table).is_empty() {
+            self.last_writes.note(mutation.table, mutation.token, now);
+        }
         self.counted.get_mut().joined(&mutation);
         if let Some(records) = mutation.records() {
             // The bodies have buffers of their own.
@@ -342,7 +352,17 @@ impl Shard {
         if sstables.is_empty() {
             return LossStep::Done(loss::finding(&found.partition, write, basis));
         }
-        let read = SliceRead { shard: self.index, table: write.table, key, limit, found, sstables, purge: None, terms };
+        let read = SliceRead {
+            shard: self.index,
+            table: write.table,
+            key,
+            limit,
+            found,
+            sstables,
+            purge: None,
+            terms,
+            snapshot: None,
+        };
         LossStep::Waits(Box::new(LossSearch { read, write: write.clone(), basis }))
     }
 

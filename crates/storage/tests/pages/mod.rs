@@ -1,12 +1,17 @@
 //! Pages of a slice of a wide partition against a join: whatever was put, deleted, flushed and merged, the pages from
-//! either end laid one behind the other are the slice, whatever their size.
+//! either end laid one behind the other are the slice, whatever their size. So are the pages of a snapshot, whatever happens
+//! between them.
 
 use crate::workload::{digest, mutation, open_on, partition_id};
 use bytes::Bytes;
 use kula_disk::SimDisk;
 use kula_lattice::{Cell, CellId, Join, Partition, RangeFloors, Row, Slice, SliceLimit, SlicePage};
+use kula_storage::{
+    OpenedStorage, StorageError,
+    engine::{AsOf, sstable::BlockTerms},
+};
 use kula_testkit::Random;
-use kula_types::{Actor, ClusteringKey, ColumnId, Dot, Key, Timestamp};
+use kula_types::{Actor, ClusteringKey, ColumnId, Dot, Key, Mono, Timestamp};
 use proptest::prelude::*;
 use std::ops::Bound;
 
@@ -72,26 +77,49 @@ fn deltas(step: &Step, sequence: u64) -> Vec<Partition> {
     }
 }
 
-/// Takes the steps, then reads the slice page by page.
-fn check(steps: Vec<Step>, slice: &Slice, limit: SliceLimit) -> Result<(), TestCaseError> {
-    let mut storage = open_on(&SimDisk::new(1)).unwrap();
-    let (table, key) = partition_id(1, 1);
-    let shard = storage.engine.sharding.shard_of(key.token);
-    let (mut model, mut sequence) = (Partition::default(), 0);
-    for step in steps {
+/// A partition in storage, and as a join.
+struct Written {
+    storage: OpenedStorage,
+    model: Partition,
+    sequence: u64,
+}
+
+impl Written {
+    fn by(steps: Vec<Step>) -> Written {
+        let mut written =
+            Written { storage: open_on(&SimDisk::new(1)).unwrap(), model: Partition::default(), sequence: 0 };
+        steps.iter().for_each(|step| written.take(step));
+        written
+    }
+
+    fn take(&mut self, step: &Step) {
+        let engine = &mut self.storage.engine;
+        let shard = engine.sharding.shard_of(partition_id(1, 1).1.token);
         match step {
-            Step::Flush => drop(storage.engine.flush(shard).unwrap()),
-            Step::Merge => drop(storage.engine.merge_due(shard, 1, 2_000).unwrap()),
+            Step::Flush => drop(engine.flush(shard).unwrap()),
+            Step::Merge => drop(engine.merge_due(shard, 1, 2_000).unwrap()),
             _ => {}
         }
-        let deltas = deltas(&step, sequence + 1);
-        for delta in deltas {
-            sequence += 1;
-            model.join(delta.clone());
-            let written: (_, Bytes) = mutation(1, 1, sequence, delta);
-            storage.engine.apply(vec![written]).unwrap();
+        for delta in deltas(step, self.sequence + 1) {
+            self.sequence += 1;
+            self.model.join(delta.clone());
+            let written: (_, Bytes) = mutation(1, 1, self.sequence, delta);
+            engine.apply(vec![written]).unwrap();
         }
     }
+
+    fn page(&self, slice: &Slice, limit: SliceLimit, as_of: AsOf, seconds: u64) -> Result<SlicePage, StorageError> {
+        let ((table, key), engine) = (partition_id(1, 1), &self.storage.engine);
+        let (shard, now) =
+            (&engine.shards[usize::from(engine.sharding.shard_of(key.token))], Mono::from_millis(seconds * 1_000));
+        shard.begin_read_as_of((table, &key), (slice, limit), BlockTerms::default(), (as_of, now))?.finish()
+    }
+}
+
+/// Takes the steps, then reads the slice page by page.
+fn check(steps: Vec<Step>, slice: &Slice, limit: SliceLimit) -> Result<(), TestCaseError> {
+    let (Written { storage, model, .. }, (table, key)) = (Written::by(steps), partition_id(1, 1));
+    let shard = storage.engine.sharding.shard_of(key.token);
     let (mut rest, mut found, mut pages) = (Some(slice.clone()), Partition::default(), 0);
     while let Some(part) = rest {
         let shard = &storage.engine.shards[usize::from(shard)];
@@ -114,8 +142,40 @@ fn a_page_goes_on_behind_range_deletes_that_end_before_it() {
     check(steps, &Slice::all(), SliceLimit { rows: 0, bytes: 0, is_reverse: false }).unwrap();
 }
 
+#[test]
+fn a_snapshot_is_kept_only_for_a_page_that_is_cut_and_only_while_it_is_used() {
+    let (written, all) = (Written::by(vec![Step::Put(0, 50, 8)]), Slice::all());
+    let few = SliceLimit { rows: 9, ..SliceLimit::NONE };
+    written.page(&all, SliceLimit::NONE, AsOf::SnapshotIfCut(1), 0).unwrap();
+    (2..4).for_each(|number| drop(written.page(&all, few, AsOf::SnapshotIfCut(number), 0).unwrap()));
+    written.page(&all, few, AsOf::Snapshot(3), 9).unwrap();
+    written.page(&all, few, AsOf::NewSnapshot(4), 11).unwrap();
+    let kept = [1, 2, 3, 4].map(|number| written.page(&all, few, AsOf::Snapshot(number), 11).is_ok());
+    assert_eq!(kept, [false, false, true, true]);
+}
+
 proptest! {
     #![proptest_config(kula_testkit::property())]
+
+    #[test]
+    fn the_pages_of_a_snapshot_are_the_slice_of_its_moment(
+        before in prop::collection::vec(step(), 1..8),
+        between in prop::collection::vec(step(), 1..6),
+        slice in slice(),
+        rows in 10usize..60,
+        is_reverse: bool,
+    ) {
+        let (mut written, limit) = (Written::by(before), SliceLimit { rows, is_reverse, ..SliceLimit::NONE });
+        let (wanted, mut between) = (written.model.clone().clip(&slice), between.iter());
+        let (mut rest, mut as_of, mut found) = (Some(slice), AsOf::SnapshotIfCut(7), Partition::default());
+        while let Some(part) = rest {
+            let SlicePage { partition, covers } = written.page(&part, limit, as_of, 0).unwrap();
+            found.join(partition);
+            (rest, as_of) = (part.after(&covers, is_reverse), AsOf::Snapshot(7));
+            between.by_ref().take(3).for_each(|step| written.take(step));
+        }
+        prop_assert_eq!(digest(found), digest(wanted));
+    }
 
     // Promise: P3
     #[test]

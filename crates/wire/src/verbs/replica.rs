@@ -162,6 +162,21 @@ pub enum AnyRead {
     Guests(ReadGuests),
     /// From cluster format 7 on.
     Parts(ReadParts),
+    /// A read for a page that takes several requests. From cluster format 8 on.
+    Isolated {
+        parts: ReadParts,
+        as_of: Option<AsOf>,
+        /// Whether the answer is a `Served::Aged`.
+        wants_age: bool,
+    },
+}
+
+/// As `kula_replica::AsOf`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AsOf {
+    SnapshotIfCut(u64),
+    NewSnapshot(u64),
+    Snapshot(u64),
 }
 
 /// A `Read` of several slices, or of some cells of large rows.
@@ -273,6 +288,16 @@ pub enum Served {
     Sealed(Horizon),
     /// The digest of the table's seals, in place of a page, because the scan did not name it.
     OtherSeals(u64),
+    /// The answer to a read, with the microseconds since the partition's last write. From cluster format 8 on.
+    Aged(u64, Aged),
+}
+
+/// As the variants of `Served` with these names.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Aged {
+    Data(Blob),
+    Page(SlicePage),
+    Digest(u128),
 }
 
 /// The rows at one end of a slice, and the part of it that they cover.

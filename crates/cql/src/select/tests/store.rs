@@ -16,15 +16,18 @@ use crate::{
 };
 use bytes::Bytes;
 use kula_coordinator::{
-    ReadAnswer, RowSelection, RowsAnswer, ScanAnswer, ScanEntry, ScanPosition, ScanRowsAnswer, SearchAnswer, Timing,
-    shown_siblings,
+    Counted, Isolation, ReadAnswer, RowSelection, RowsAnswer, ScanAnswer, ScanEntry, ScanPosition, ScanRowsAnswer,
+    SearchAnswer, Snapshot, Timing, shown_siblings,
 };
 use kula_index::{Entry, Form, Nearest, Probe, RowList, Sought, fingerprint, put_place};
 use kula_lattice::{Cell, CellId, Context as Seen, EncodedRow, Join, NewSibling, Partition, RowsBuilder, Slice};
 use kula_placement::Partitioner;
 use kula_schema::Table;
-use kula_types::{Actor, ClusteringKey, ColumnId, DecoratedKey, Dot, Key, PartitionKey, TableId, Timestamp};
+use kula_types::{
+    Actor, ClusteringKey, ColumnId, DecoratedKey, Dot, Key, Mono, NodeId, PartitionKey, TableId, Timestamp,
+};
 use std::{
+    borrow::Cow,
     cell::{Cell as Counter, RefCell},
     collections::{BTreeMap, BTreeSet},
     convert::Infallible,
@@ -41,9 +44,17 @@ pub(super) struct Page {
     pub next: Option<Vec<u8>>,
 }
 
+type Tables = BTreeMap<TableId, BTreeMap<DecoratedKey, Partition>>;
+
 pub(super) struct Store {
     definitions: Definitions,
-    tables: BTreeMap<TableId, BTreeMap<DecoratedKey, Partition>>,
+    tables: Tables,
+    /// The states through which a writer takes the tables in a circle while they are read. Empty without a writer.
+    moments: Vec<Tables>,
+    /// For each read in turn: whether that writer goes on before it.
+    pub pace: Vec<bool>,
+    moment: Counter<usize>,
+    last_writes: RefCell<BTreeMap<PartitionKey, Mono>>,
     /// Every write, of which some replica may still have the terms.
     versions: Vec<(TableId, DecoratedKey, Partition)>,
     computed: Vec<SystemRow>,
@@ -78,6 +89,10 @@ impl Store {
         Store {
             definitions: Definitions::of(&fixture::schema(statements)),
             tables: BTreeMap::new(),
+            moments: Vec::new(),
+            pace: Vec::new(),
+            moment: Counter::new(0),
+            last_writes: RefCell::default(),
             versions: Vec::new(),
             computed: Vec::new(),
             now: Timestamp::from_micros(fixture::NOW).unwrap(),
@@ -133,6 +148,11 @@ impl Store {
                 partition.join(delta);
             }
         }
+    }
+
+    /// Makes the present state one of those of the writer.
+    pub fn keep_moment(&mut self) {
+        self.moments.push(self.tables.clone());
     }
 
     /// As if the write had failed, and reached only a replica that the reads ask and the searches do not.
@@ -217,6 +237,7 @@ impl Store {
                 Ok(Page { rows: page.rows.finish(None).iter().map(owned).collect(), next: page.next })
             }
             Err(SelectError::Refused(refusal)) => Err(refusal),
+            Err(SelectError::Changed) => panic!("the page has not begun again"),
         }
     }
 
@@ -244,18 +265,49 @@ impl Store {
         self.pages(text, None).unwrap_or_else(|refusal| panic!("{text}: {refusal}")).concat()
     }
 
-    fn partitions(&self, table: &Table) -> impl Iterator<Item = (&DecoratedKey, &Partition)> {
-        self.tables.get(&table.id).into_iter().flatten()
+    fn tables(&self, snapshot: Option<&Snapshot>) -> &Tables {
+        let moment = snapshot.map_or(self.moment.get(), |it| usize::try_from(it.replicas[0].1).unwrap());
+        self.moments.get(moment).filter(|_| !self.pace.is_empty()).unwrap_or(&self.tables)
     }
 
-    fn partition(&self, table: &Table, key: PartitionKey) -> Partition {
-        self.tables.get(&table.id).and_then(|table| table.get(&decorated(key))).cloned().unwrap_or_default()
+    fn partitions(&self, table: &Table) -> impl Iterator<Item = (&DecoratedKey, &Partition)> {
+        self.tables(None).get(&table.id).into_iter().flatten()
+    }
+
+    fn partition(&self, table: &Table, key: PartitionKey, snapshot: Option<&Snapshot>) -> Partition {
+        self.tables(snapshot).get(&table.id).and_then(|table| table.get(&decorated(key))).cloned().unwrap_or_default()
+    }
+
+    /// The snapshot of an answer, which a coordinator gives only where it must.
+    fn snapshot(&self, before: Option<Arc<Snapshot>>, is_needed: bool) -> Option<Arc<Snapshot>> {
+        let replicas = vec![(NodeId(Default::default()), self.moment.get() as u64)];
+        before.or(is_needed.then(|| Arc::new(Snapshot { replicas, seal: Default::default(), visible_at: self.now })))
+    }
+
+    /// The writes whose terms the indexes have. Beside a writer, they have no stale ones.
+    fn versions(&self) -> Cow<'_, [(TableId, DecoratedKey, Partition)]> {
+        if self.pace.is_empty() {
+            return Cow::Borrowed(&self.versions);
+        }
+        let all = self.tables(None).iter().flat_map(|(table, all)| all.iter().map(move |it| (table, it)));
+        all.map(|(table, (key, partition))| (*table, key.clone(), partition.clone().normal(None))).collect()
     }
 
     /// Notes a read, and returns how many rows it may look at.
     fn begin(&self, read: Read) -> usize {
         self.reads.borrow_mut().push(read);
         let turn = self.turn.replace(self.turn.get() + 1);
+        if turn.checked_rem(self.pace.len()).is_some_and(|at| self.pace[at]) {
+            let before = self.tables(None);
+            self.moment.set((self.moment.get() + 1) % self.moments.len());
+            for (one, other) in [(before, self.tables(None)), (self.tables(None), before)] {
+                let changed = one.iter().flat_map(|(table, all)| {
+                    all.iter().filter(|(key, it)| other.get(table).and_then(|all| all.get(key)) != Some(it))
+                });
+                let now = Mono::from_millis(turn as u64 + 1);
+                self.last_writes.borrow_mut().extend(changed.map(|(id, _)| (id.key.clone(), now)));
+            }
+        }
         turn.checked_rem(self.row_budget.len()).map_or(usize::MAX, |at| self.row_budget[at])
     }
 
@@ -329,6 +381,10 @@ impl Reader for Store {
         self.takes_short_pages
     }
 
+    fn isolation_clock(&self) -> Option<Mono> {
+        (!self.pace.is_empty()).then(|| Mono::from_millis(self.turn.get() as u64 + 1))
+    }
+
     /// Drops the other columns of every row, so that all tests of `SELECT` fail if a plan names too few.
     async fn read_rows(
         &self,
@@ -336,15 +392,20 @@ impl Reader for Store {
         key: PartitionKey,
         selection: RowSelection,
         columns: Option<&kula_lattice::Columns>,
-    ) -> Result<RowsAnswer, Infallible> {
+        isolation: Isolation,
+    ) -> Result<Counted<RowsAnswer>, Infallible> {
         assert!(selection.rows_max > 0 && selection.slices.windows(2).all(|pair| pair[0].common(&pair[1]).is_void()));
         let mut row_budget = self.begin(Read::Rows(selection.clone()));
-        let (mut partition, next) = self.gather(&self.partition(table, key), &selection, &mut row_budget);
+        let last_write =
+            isolation.wants_last_write.then(|| self.last_writes.borrow().get(&key).copied().unwrap_or_default());
+        let stored = self.partition(table, key, isolation.snapshot.as_deref());
+        let (mut partition, next) = self.gather(&stored, &selection, &mut row_budget);
+        let is_continued = next.is_some() && partition.rows.len() < isolation.rows_wanted;
         if let Some(columns) = columns.filter(|_| !table.has_entries()) {
             narrow(&mut partition, columns, self.now);
         }
         let timing = Timing::default();
-        Ok(RowsAnswer {
+        let page = RowsAnswer {
             partition,
             visible_at: self.now,
             next,
@@ -353,13 +414,23 @@ impl Reader for Store {
             has_guests: false,
             replicas: Vec::new(),
             timing,
-        })
+        };
+        let mut answer = Counted::new(page, 0);
+        answer.snapshot = self.snapshot(isolation.snapshot, is_continued || isolation.reads_again);
+        answer.last_write = last_write;
+        Ok(answer)
     }
 
-    async fn scan_rows(&self, table: &Arc<Table>, scan: RowScan) -> Result<ScanRowsAnswer, Infallible> {
+    async fn scan_rows(
+        &self,
+        table: &Arc<Table>,
+        scan: RowScan,
+        columns: Option<&kula_lattice::Columns>,
+        Isolation { mut snapshot, rows_wanted, .. }: Isolation,
+    ) -> Result<Counted<ScanRowsAnswer>, Infallible> {
         let mut row_budget = self.begin(Read::Scan(scan.clone()));
         let (mut entries, mut next, mut rows_left) = (Vec::new(), None, scan.rows_max);
-        for (id, stored) in self.partitions(table).filter(|(id, _)| id.token <= scan.through) {
+        for (id, _) in self.partitions(table).filter(|(id, _)| id.token <= scan.through) {
             let from = match &scan.from {
                 ScanPosition::From(token) if id.token >= *token => None,
                 ScanPosition::Within { key, from } if *key == id.key => Some(from.clone()),
@@ -374,8 +445,11 @@ impl Reader for Store {
                 bytes_max: scan.bytes_max,
                 has_statics: scan.has_statics,
             };
-            let (partition, rest) = self.gather(stored, &selection, &mut row_budget);
+            let stored = self.partition(table, id.key.clone(), snapshot.as_deref());
+            let (partition, rest) = self.gather(&stored, &selection, &mut row_budget);
             let rest = rest.filter(|_| partition.rows.len() < scan.rows_of_partition_max);
+            let is_continued = scan.rows_max - rows_left + partition.rows.len() < rows_wanted;
+            snapshot = self.snapshot(snapshot, is_continued).filter(|_| rest.is_some());
             if !partition.is_empty() {
                 rows_left -= partition.rows.len().max(1);
                 entries.push(ScanEntry { key: id.key.clone(), token: id.token, partition });
@@ -388,21 +462,14 @@ impl Reader for Store {
                 break;
             }
         }
-        Ok(ScanRowsAnswer { entries, visible_at: self.now, next, timing: Timing::default() })
-    }
-
-    async fn scan_columns(
-        &self,
-        table: &Arc<Table>,
-        scan: RowScan,
-        columns: Option<&kula_lattice::Columns>,
-    ) -> Result<ScanRowsAnswer, Infallible> {
-        let mut answer = self.scan_rows(table, scan).await?;
         // Decoded partitions stand for the wide ones, which alone are narrowed.
-        let wide = answer.entries.iter_mut().filter(|entry| entry.partition.rows.encoded().is_none());
+        let wide = entries.iter_mut().filter(|entry| entry.partition.rows.encoded().is_none());
         for (entry, columns) in wide.zip(columns.iter().cycle()) {
             narrow(&mut entry.partition, columns, self.now);
         }
+        let mut answer =
+            Counted::new(ScanRowsAnswer { entries, visible_at: self.now, next, timing: Timing::default() }, 0);
+        answer.snapshot = snapshot;
         Ok(answer)
     }
 
@@ -415,7 +482,7 @@ impl Reader for Store {
         table: &Arc<Table>,
         RowSearch { search, after, through, count_max }: RowSearch,
     ) -> Result<Option<SearchAnswer>, Infallible> {
-        let budget = self.begin(Read::Search);
+        let (budget, versions) = (self.begin(Read::Search), self.versions());
         let is_list = matches!(search.sought, Sought::Fingerprints(_));
         assert!(self.has_format_6() || !(is_list || search.among.is_some()));
         if let Sought::View { ref ranges, order } = search.sought {
@@ -423,10 +490,8 @@ impl Reader for Store {
             let (key, mut leading) =
                 (table.view_key(view, Partitioner::function_of), kula_index::Leading::new(count_max, order));
             let is_wanted = |term: &[u8]| ranges.iter().any(|it| *it.start <= *term && *term < *it.end);
-            let own = self
-                .versions
-                .iter()
-                .filter(|(of, id, _)| *of == table.id && (after.token..=through).contains(&id.token));
+            let own =
+                versions.iter().filter(|(of, id, _)| *of == table.id && (after.token..=through).contains(&id.token));
             for entry in own.flat_map(|(_, id, delta)| Entry::all_of(id.key.as_bytes(), delta)) {
                 key.extract(entry, &mut Vec::new(), |term| {
                     if is_wanted(term) {
@@ -439,7 +504,7 @@ impl Reader for Store {
         let index = table.indexes().map(|(_, it)| table.index(it).unwrap()).find(|it| it.id == search.index).unwrap();
         let (mut first, mut nearest) = (BTreeSet::new(), Nearest::new(count_max));
         let mut list = RowList::new(self.fingerprints_max.unwrap_or(0));
-        for (_, id, delta) in self.versions.iter().filter(|(of, id, _)| *of == table.id && id.token <= through) {
+        for (_, id, delta) in versions.iter().filter(|(of, id, _)| *of == table.id && id.token <= through) {
             for entry in Entry::all_of(id.key.as_bytes(), delta) {
                 let mut place = Vec::new();
                 put_place(entry.key, entry.row, &mut place);
@@ -480,7 +545,7 @@ impl Reader for Store {
 
     async fn read_bucket(&self, table: &Arc<Table>, key: PartitionKey) -> Result<ReadAnswer, Infallible> {
         self.begin(Read::Bucket);
-        let (partition, timing) = (self.partition(table, key), Timing::default());
+        let (partition, timing) = (self.partition(table, key, None), Timing::default());
         Ok(ReadAnswer { partition, visible_at: self.now, acked: 1, guests: 0, rf: 1, replicas: Vec::new(), timing })
     }
 

@@ -206,7 +206,7 @@ impl Shard {
                 let sstables = self.sstables(table).iter().filter(|it| it.may_contain(key)).cloned().collect();
                 let (found, purge) = (self.in_memory(table, key, &slice, limit), self.settings.read_purge(table));
                 let (shard, key, terms) = (self.index, key.clone(), BlockTerms::default());
-                ReadStep::Waits(SliceRead { shard, table, key, limit, found, sstables, purge, terms })
+                ReadStep::Waits(SliceRead { shard, table, key, limit, found, sstables, purge, snapshot: None, terms })
             };
             let (ReadStep::Done(found) | ReadStep::Waits(SliceRead { found, .. })) = &read;
             bytes += found.partition.heap_bytes() + key.key.as_bytes().len() + slice.start().as_bytes().len();

@@ -8,6 +8,7 @@ use crate::{
         incomplete::IncompleteReads,
         reading::{PartRead, RangeRead, ReadStep, SliceRead, finish_page, join_sstables},
         scan::{PageBudget, Scan, ScanOptions},
+        settings::ReadPurge,
         sstable::{BlockTerms, Sstable, TokenSpan},
     },
     limits,
@@ -56,15 +57,27 @@ impl Shard {
         if let Some(unknown) = self.first_unknown(table, TokenSpan { first: key.token, last: key.token }) {
             return Err(unknown.error);
         }
-        let mut found = self.in_memory_on(table, key, slice, limit, &terms);
-        let sstables = join_sstables(&mut found, self.sstables(table), key, limit, false, &terms)
+        let found = self.in_memory_on(table, key, slice, limit, &terms);
+        self.join_cached((table, key), found, limit, (self.sstables(table), self.settings.read_purge(table)), terms)
+    }
+
+    /// Goes on with a read that has the rows of the memtables.
+    #[inline(always)]
+    pub(super) fn join_cached(
+        &self,
+        (table, key): (TableId, &DecoratedKey),
+        mut found: SlicePage,
+        limit: SliceLimit,
+        (sstables, purge): (&[Arc<Sstable>], Option<ReadPurge>),
+        terms: BlockTerms,
+    ) -> Result<ReadStep, StorageError> {
+        let sstables = join_sstables(&mut found, sstables, key, limit, false, &terms)
             .map_err(|error| StorageError::of_sstable(self.index, table, error))?;
-        let purge = self.settings.read_purge(table);
         if sstables.is_empty() {
             return Ok(ReadStep::Done(finish_page(key.token, found, limit, purge, &terms)));
         }
-        let (sstables, key) = (sstables.to_vec(), key.clone());
-        Ok(ReadStep::Waits(SliceRead { shard: self.index, table, key, limit, found, sstables, purge, terms }))
+        let (shard, sstables, key) = (self.index, sstables.to_vec(), key.clone());
+        Ok(ReadStep::Waits(SliceRead { shard, table, key, limit, found, sstables, purge, terms, snapshot: None }))
     }
 
     /// Damaged ranges that contain the token.
@@ -170,6 +183,7 @@ impl Shard {
                 sstables,
                 purge,
                 terms: BlockTerms::default(),
+                snapshot: None,
             },
         })
     }

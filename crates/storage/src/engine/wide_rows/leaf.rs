@@ -14,6 +14,7 @@ const PLACE_BYTES: usize = 2 * size_of::<StoredRow>();
 pub(super) type Found = Result<usize, usize>;
 
 /// Invariant: the keys strictly ascend.
+#[derive(Clone)]
 pub(super) enum Leaf {
     Packed(PackedRows),
     Loose { rows: Vec<StoredRow>, heap_bytes: usize },

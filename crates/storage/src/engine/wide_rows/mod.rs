@@ -1,6 +1,7 @@
 //! The rows of a memtable's partition that has more than one: the leaves of a B+ tree, under a map of their bounds.
 //!
-//! The rows of a write are sorted, so neighbours among them share one search for their leaf.
+//! The rows of a write are sorted, so neighbours among them share one search for their leaf. The snapshots of readers share
+//! the leaves, and a write copies one that is shared.
 
 mod leaf;
 #[cfg(test)]
@@ -11,9 +12,10 @@ use kula_lattice::{Columns, PackedRows, RowsBuilder, Slice, SliceLimit};
 use kula_types::{ClusteringKey, Key};
 use leaf::Leaf;
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, btree_map},
     mem,
     ops::{Bound, Range},
+    sync::Arc,
 };
 
 /// Bytes of a leaf's place in a tree whose nodes are half full, and of the rounding of its buffers.
@@ -23,7 +25,7 @@ type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
 
 pub(super) struct WideRows {
     /// Invariant: no leaf is empty, and each has the rows up to its key that are above the key before.
-    bounded: BTreeMap<Box<[u8]>, Leaf>,
+    bounded: BTreeMap<Arc<[u8]>, Arc<Leaf>>,
     /// The rows above all keys of `bounded`. There may be none.
     last: Leaf,
     count: usize,
@@ -48,7 +50,7 @@ impl WideRows {
 
     /// Whether the first row has dots.
     pub fn begins_with_dots(&self) -> bool {
-        let first = self.bounded.values().next().unwrap_or(&self.last);
+        let first = self.bounded.values().next().map_or(&self.last, |leaf| leaf);
         matches!(first, Leaf::Loose { rows, .. } if rows.first().is_some_and(StoredRow::has_dots))
     }
 
@@ -80,7 +82,7 @@ impl WideRows {
             if let Some(lower) = lower {
                 let bound = lower.clustering(lower.count() - 1);
                 self.heap_bytes += LEAF_BYTES + bound.len() + lower.heap_bytes();
-                self.bounded.insert(bound.into(), lower);
+                self.bounded.insert(bound.into(), Arc::new(lower));
             }
         }
     }
@@ -128,15 +130,36 @@ impl WideRows {
         &'a self,
         (from, to): Bounds<'a>,
     ) -> impl DoubleEndedIterator<Item = (&'a Leaf, Range<usize>)> + Clone {
+        let (bounded, has_last) = self.bounded_within((from, to));
+        let leaves = bounded.map(|(_, leaf)| &**leaf).chain(has_last.then_some(&self.last));
+        leaves.map(move |leaf| (leaf, leaf.within(from, to)))
+    }
+
+    /// The leaves of `bounded` that may have rows between two bounds, and whether `last` may.
+    fn bounded_within<'a>(&'a self, (from, to): Bounds<'a>) -> (btree_map::Range<'a, Arc<[u8]>, Arc<Leaf>>, bool) {
         let end = match to {
             Bound::Included(to) | Bound::Excluded(to) => {
                 self.bounded.range::<[u8], _>((Bound::Included(to), Bound::Unbounded)).next().map(|(bound, _)| &**bound)
             }
             Bound::Unbounded => None,
         };
-        let bounded = self.bounded.range::<[u8], _>((from, end.map_or(Bound::Unbounded, Bound::Included)));
-        let leaves = bounded.map(|(_, leaf)| leaf).chain(end.is_none().then_some(&self.last));
-        leaves.map(move |leaf| (leaf, leaf.within(from, to)))
+        (self.bounded.range::<[u8], _>((from, end.map_or(Bound::Unbounded, Bound::Included))), end.is_none())
+    }
+
+    /// A copy for reads of a slice, which must not be void. It shares the leaves, and counts only its own memory.
+    pub fn share(&self, slice: &Slice) -> WideRows {
+        let (bounded, has_last) = self.bounded_within(bounds_of(slice));
+        let bounded = BTreeMap::from_iter(bounded.map(|(bound, leaf)| (Arc::clone(bound), Arc::clone(leaf))));
+        let last = if has_last { self.last.clone() } else { Leaf::Packed(PackedRows::default()) };
+        let heap_bytes = bounded.len() * size_of::<(Arc<[u8]>, Arc<Leaf>)>() + last.heap_bytes();
+        WideRows { bounded, last, count: self.count, heap_bytes }
+    }
+
+    /// The part of the shared leaves' memory that falls to this holder, by a sample of them.
+    pub fn shared_bytes(&self) -> usize {
+        const SAMPLES: usize = 64;
+        let step = 1 + self.bounded.len() / SAMPLES;
+        self.bounded.values().step_by(step).map(|leaf| step * leaf.heap_bytes() / Arc::strong_count(leaf)).sum()
     }
 }
 
@@ -146,7 +169,7 @@ fn bounds_of(slice: &Slice) -> Bounds<'_> {
 
 /// The leaf for a key, with its bound.
 fn leaf_of<'a>(
-    bounded: &'a mut BTreeMap<Box<[u8]>, Leaf>,
+    bounded: &'a mut BTreeMap<Arc<[u8]>, Arc<Leaf>>,
     last: &'a mut Leaf,
     key: &[u8],
 ) -> (Option<&'a [u8]>, &'a mut Leaf) {
@@ -154,7 +177,7 @@ fn leaf_of<'a>(
         return (None, last);
     }
     let found = bounded.range_mut::<[u8], _>((Bound::Included(key), Bound::Unbounded)).next();
-    found.map_or((None, last), |(bound, leaf)| (Some(&**bound), leaf))
+    found.map_or((None, last), |(bound, leaf)| (Some(&**bound), Arc::make_mut(leaf)))
 }
 
 /// Removes the lower rows of a full leaf, whose last write ended before the position `end`. The spare room stays on the side
