@@ -13,6 +13,7 @@ from random import Random
 
 import forms
 import scripts
+import writers
 from indexes import await_build
 from intended import BY_INDEX, LINES, intended
 from listed import BEFORE_SIX, LISTED, OUTCOME_UNKNOWN, undocumented
@@ -28,7 +29,7 @@ TABLES_AT_ONCE = 8
 TABLES_PER_KEYSPACE = 32
 # Tables of the fixed forms that have an SAI, each with its copy without indexes.
 TWINS = {"sai": "plain", "ranged": "ranged_twin"}
-FAMILIES = list(dict.fromkeys([*TOPICS, *FIXED, *scripts.NAMES]))
+FAMILIES = list(dict.fromkeys([*TOPICS, *FIXED, *scripts.NAMES, "writers"]))
 KEYSPACE = "CREATE KEYSPACE differential WITH replication = {'class': 'SimpleStrategy', 'replication_factor': %d}"
 
 
@@ -118,6 +119,8 @@ def run_forms(addresses, families):
 
     def run_family(name):
         renew_keyspace(addresses)
+        if name == "writers":
+            return writers.run(*addresses)
         if name == "plain":
             return run_trials(addresses, chain([(forms.definition(samples),)], forms.trials(samples)))
         return run_trials(addresses, scripts.trials(name) if name in scripts.NAMES else (TOPICS | FIXED)[name].trials())
