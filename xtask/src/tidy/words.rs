@@ -12,7 +12,7 @@ const USERS_WORDS_MAX: usize = 50_000;
 const TASKS: &str = "docs/operate/";
 const TASK_WORDS_MAX: usize = 900;
 const PAGES: [(&str, usize); 3] =
-    [("README.md", 700), ("docs/develop/guarantees.md", 3_500), ("docs/reference/performance.md", 1_500)];
+    [("README.md", 700), ("docs/develop/guarantees.md", 1_500), ("docs/reference/performance.md", 1_500)];
 const CHANGELOG: &str = "CHANGELOG.md";
 const RELEASE_WORDS_MAX: usize = 600;
 
