@@ -199,7 +199,7 @@ mod tests {
     use crate::protocol::{EnvelopeDecoder, EnvelopeEncoder, Operation};
 
     fn hear(machine: &mut Machine, request: Request) -> Reaction {
-        let (mut encoder, mut decoder) = (EnvelopeEncoder::default(), EnvelopeDecoder::of_requests(2 << 10));
+        let (mut encoder, mut decoder) = (EnvelopeEncoder::default(), EnvelopeDecoder::of_requests(8 << 10));
         request.put(Version::V4, 1, &mut encoder);
         decoder.extend(&encoder.take());
         machine.hear(decoder.next_envelope().unwrap().unwrap()).1
