@@ -125,7 +125,8 @@ pub struct ReplicaRead {
     /// The epoch at which the key was sealed before any replica was asked. A replica with a higher one answers
     /// `Response::Sealed`. None for a reader of one replica.
     pub sealed: Option<u32>,
-    /// None for the present state, of which nothing is kept. Peers understand this and `wants_age` from cluster format 8 on.
+    /// The snapshot to begin or to read; None reads the present state and keeps nothing. Peers understand `as_of` and
+    /// `wants_age` from cluster format 8 on.
     pub as_of: Option<crate::AsOf>,
     /// Whether the answer is a `Response::Aged`.
     pub wants_age: bool,

@@ -175,7 +175,7 @@ pub struct ShardRead {
     pub is_before_write: bool,
     /// The parts of `slice` that are read; None for all of it.
     pub slices: Option<kula_lattice::Slices>,
-    /// None for the present state, of which nothing is kept.
+    /// The snapshot to begin or to read; None reads the present state and keeps nothing.
     pub as_of: Option<crate::engine::AsOf>,
     /// Gets the age of the partition's last write before the reply, if its table has an index or a view.
     pub age: Option<std::sync::Arc<std::sync::OnceLock<std::time::Duration>>>,

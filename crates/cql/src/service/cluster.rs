@@ -34,7 +34,7 @@ use std::{
 /// The tombstones that the reads of a page have passed.
 #[derive(Default)]
 pub struct TombstoneCount {
-    /// Those since `Reader::forget_tombstones`, by which the page may fail.
+    /// The count since `Reader::forget_tombstones`, by which the page may fail.
     present: Cell<usize>,
     /// The highest of the page's counts, of which the client is warned.
     pub highest: Cell<usize>,
