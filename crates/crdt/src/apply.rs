@@ -1,6 +1,6 @@
 //! The life of an operation: read what it removes, mint, announce the try, write (`docs/mechanism/types.md`, "A write").
 //!
-//! An addition without an Idempotency-Key takes only the last step.
+//! An addition without an Idempotency-Key takes only the last step, unless it is to a cart.
 
 use crate::{
     cluster::{CellAt, Cluster, Known, Target, cells},
@@ -130,11 +130,12 @@ impl<C: Cluster> Applying<'_, C> {
             (at.clone(), Change { effect: Some(effect.clone()), ..Change::default() })
         };
         // The boxes keep the future of a plain addition small.
-        let minted = if removals.is_empty() {
+        let minted = if removals.is_empty() && !additions.iter().any(|(at, effect)| raises_item(at, effect)) {
             self.mint(additions.iter().map(added))
         } else {
-            let changes =
+            let mut changes =
                 Box::pin(self.with_removals(additions.iter().map(added).collect(), removals, context)).await?;
+            Box::pin(self.remove_negative_items(&mut changes)).await?;
             self.mint(changes)
         };
         let to_fold = std::mem::take(&mut self.to_fold);
@@ -174,6 +175,32 @@ impl<C: Cluster> Applying<'_, C> {
             }
         }
         Ok(changes)
+    }
+
+    /// Lets each addition to a cart remove its item first if the item's sum is negative, because a cart shows that as 0.
+    /// Only a quorum of replicas tells the sum: fewer might have a subtraction without the addition before it.
+    async fn remove_negative_items(&self, changes: &mut Changes) -> Result<(), CrdtError> {
+        if !self.level.is_majority() && !matches!(self.level, Consistency::LocalQuorum | Consistency::EachQuorum) {
+            return Ok(());
+        }
+        let is_raised = |(at, change): &(&CellAt, &mut Change)| {
+            change.as_read.is_none()
+                && change.removed.is_empty()
+                && change.effect.as_ref().is_some_and(|it| raises_item(at, it))
+        };
+        for some in Vec::from_iter(changes.iter_mut().filter(is_raised)).chunks_mut(limits::READS_AT_ONCE) {
+            let reads = some.iter().map(|(at, _)| self.cluster.read(self.target, at.selection(), self.level));
+            let answers = try_join_all(reads).await?;
+            for ((at, change), answer) in some.iter_mut().zip(answers).filter(|(_, answer)| !answer.has_guests) {
+                if let Some(dots) = at.dots_in(&answer.partition)
+                    && Tally::of(dots)?.sum().is_some_and(i128::is_negative)
+                {
+                    // The change gets no `as_read`, because a retry would then remove only a part, whose sum may be positive.
+                    change.removed = removal(at, dots, None)?.unwrap_or_default().removed;
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Notes the removal of the rows of a slice. If they are many, the first ones are written at once.
@@ -311,6 +338,10 @@ impl<C: Cluster> Applying<'_, C> {
         }
         Ok(Delta { partition, kind })
     }
+}
+
+fn raises_item(at: &CellAt, effect: &Effect) -> bool {
+    matches!(effect, Effect::Add(1..)) && at.kind() == Some(EntryCell::Quantity)
 }
 
 /// Whether this change starts a fold, as one addition in `FOLD_ONE_IN` does. Each counter of an operation draws for itself.

@@ -35,6 +35,39 @@ fn a_removal_from_a_cart_leaves_what_was_added_meanwhile_and_nothing_else() {
 }
 
 #[test]
+fn an_addition_to_a_cart_counts_from_zero_however_much_was_subtracted_and_however_often_it_is_sent() {
+    for (kind, of_cart) in [
+        (TableKind::Cart, (|change| change) as fn(Value) -> Value),
+        (TableKind::Map, |change| json!({"update": {"c": {"cart": change}}})),
+    ] {
+        for seed in 0..20 {
+            let replicas = Replicas::new(kind, seed);
+            let (node, mut expected) = (replicas.node(None), 0);
+            for step in 0..12 {
+                let amount = [1, -1, -1, -3, 2][replicas.below(5)];
+                let key = (step % 2 == 0).then(|| format!("key {step}"));
+                let request = node.request(&of_cart(json!({"add": {"milk": amount}})), None, key.as_deref()).unwrap();
+                for _ in 0..1 + usize::from(key.is_some()) {
+                    block_on(apply(&node, request.clone())).unwrap();
+                }
+                expected = i64::max(expected + amount, 0);
+                let value = node.get().value;
+                let cart = if kind == TableKind::Cart { &value } else { &value["c"]["cart"] };
+                assert_eq!(cart["milk"].as_i64().unwrap_or(0), expected, "seed {seed}, step {step}");
+            }
+        }
+    }
+}
+
+#[test]
+fn concurrent_additions_to_an_item_below_zero_all_count() {
+    let (replicas, left, right) = apart(TableKind::Cart, json!({"add": {"milk": -5}}));
+    left.change(json!({"add": {"milk": 1}}), None);
+    right.change(json!({"add": {"milk": 2}}), None);
+    assert_eq!(replicas.value(&replicas.heal()), json!({"milk": 3}));
+}
+
+#[test]
 fn true_wins_against_a_false_that_has_not_seen_it() {
     let (replicas, left, right) = apart(TableKind::Flag, json!({"set": true}));
     right.change(json!({"set": true}), None);
