@@ -9,6 +9,7 @@ use crate::{
 };
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use kula_placement::Ring;
+use kula_schema::Table;
 use kula_types::{ClusterId, Name, TableId, Timestamp, Token};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -34,6 +35,35 @@ pub struct Cursor {
     pub snapshot: Option<Token>,
     pub places: Places,
     pub trail: Trail,
+    #[serde(skip)]
+    pub unmarked: Unmarked,
+}
+
+/// The consumer's rows that live only by their values, as those of an `UPDATE` do. A dropped column can end them without a write.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Unmarked {
+    /// A cursor before version 3 does not tell.
+    #[default]
+    Unknown,
+    None,
+    /// Such rows were sent, and the table had so many dropped columns then.
+    Sent {
+        dropped_columns: u64,
+    },
+}
+
+impl Unmarked {
+    /// The state under the table's present definition; None if a row may have ended since the definition `known`.
+    pub fn follow(self, known: Definition, table: &Table) -> Option<Unmarked> {
+        let present = Unmarked::Sent { dropped_columns: table.dropped_column_count() };
+        match self {
+            Unmarked::None => Some(self),
+            Unmarked::Sent { .. } => Some(present).filter(|present| *present == self),
+            Unmarked::Unknown => {
+                (known.revision == table.columns_revision() || !table.has_dropped_columns()).then_some(present)
+            }
+        }
+    }
 }
 
 /// The cursor of the archive's feed.
@@ -52,9 +82,12 @@ impl Cursor {
     /// The text in the newest version that all members of this ring read.
     pub fn encode(mut self, ring: &Ring) -> String {
         if ring.forgets_history() {
-            let mut text = encode(2, &self);
+            let newest = |it: &Cursor| {
+                if ring.has_cursors_of_version_3() { encode(3, &(it, it.unmarked)) } else { encode(2, it) }
+            };
+            let mut text = newest(&self);
             while text.len() > limits::CURSOR_BYTES_MAX && self.trail.shed() {
-                text = encode(2, &self);
+                text = newest(&self);
             }
             return text;
         }
@@ -62,13 +95,20 @@ impl Cursor {
     }
 
     pub fn decode(text: &str) -> Result<Cursor, FeedError> {
-        decode(text, limits::CURSOR_BYTES_MAX, |(scope, table, snapshot, places): (_, _, _, PlacesV1)| Cursor {
-            scope,
-            table,
-            snapshot,
-            places: places.into(),
-            trail: Trail::default(),
-        })
+        let (version, body) = open(text, limits::CURSOR_BYTES_MAX)?;
+        match version {
+            1 => decode(&body).map(|(scope, table, snapshot, places): (_, _, _, PlacesV1)| Cursor {
+                scope,
+                table,
+                snapshot,
+                places: places.into(),
+                trail: Trail::default(),
+                unmarked: Unmarked::Unknown,
+            }),
+            2 => decode(&body),
+            3 => decode(&body).map(|(cursor, unmarked): (Cursor, _)| Cursor { unmarked, ..cursor }),
+            _ => Err(OF_LATER_RELEASE),
+        }
     }
 }
 
@@ -82,15 +122,23 @@ impl ArchiveCursor {
     }
 
     pub fn decode(text: &str) -> Result<ArchiveCursor, FeedError> {
-        decode(text, limits::ARCHIVE_CURSOR_BYTES_MAX, |(cluster, since, places): (_, _, PlacesV1)| ArchiveCursor {
-            cluster,
-            since,
-            tokens: (Token::MIN, Token::MAX),
-            places: places.into(),
-            marks: ArchiveMarks::default(),
-        })
+        let (version, body) = open(text, limits::ARCHIVE_CURSOR_BYTES_MAX)?;
+        match version {
+            1 => decode(&body).map(|(cluster, since, places): (_, _, PlacesV1)| ArchiveCursor {
+                cluster,
+                since,
+                tokens: (Token::MIN, Token::MAX),
+                places: places.into(),
+                marks: ArchiveMarks::default(),
+            }),
+            2 => decode(&body),
+            _ => Err(OF_LATER_RELEASE),
+        }
     }
 }
+
+const DAMAGED: FeedError = FeedError::Cursor { why: "is damaged or incomplete" };
+const OF_LATER_RELEASE: FeedError = FeedError::Cursor { why: "comes from a later release" };
 
 fn encode(version: u8, cursor: &impl Serialize) -> String {
     // A cursor is far below the bound of a message.
@@ -99,21 +147,17 @@ fn encode(version: u8, cursor: &impl Serialize) -> String {
     URL_SAFE_NO_PAD.encode(bytes)
 }
 
-fn decode<V1: DeserializeOwned, C: DeserializeOwned>(
-    text: &str,
-    bytes_max: usize,
-    of_v1: fn(V1) -> C,
-) -> Result<C, FeedError> {
-    let damaged = || FeedError::Cursor { why: "is damaged or incomplete" };
-    let text = Some(text).filter(|text| text.len() <= bytes_max).ok_or_else(damaged)?;
-    let bytes = URL_SAFE_NO_PAD.decode(text).map_err(|_| damaged())?;
-    let (checked, checksum) = bytes.split_last_chunk().ok_or_else(damaged)?;
-    match checked.split_first().filter(|_| crc32c::crc32c(checked) == u32::from_le_bytes(*checksum)) {
-        Some((1, body)) => kula_wire::decode(body).map(of_v1).map_err(|_| damaged()),
-        Some((2, body)) => kula_wire::decode(body).map_err(|_| damaged()),
-        Some(_) => Err(FeedError::Cursor { why: "comes from a later release" }),
-        None => Err(damaged()),
-    }
+/// The version and the body of a cursor's text.
+fn open(text: &str, bytes_max: usize) -> Result<(u8, Vec<u8>), FeedError> {
+    let text = Some(text).filter(|text| text.len() <= bytes_max).ok_or(DAMAGED)?;
+    let bytes = URL_SAFE_NO_PAD.decode(text).map_err(|_| DAMAGED)?;
+    let (checked, checksum) = bytes.split_last_chunk().ok_or(DAMAGED)?;
+    let parts = checked.split_first().filter(|_| crc32c::crc32c(checked) == u32::from_le_bytes(*checksum));
+    parts.map(|(version, body)| (*version, body.to_vec())).ok_or(DAMAGED)
+}
+
+fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, FeedError> {
+    kula_wire::decode(body).map_err(|_| DAMAGED)
 }
 
 impl Scope {

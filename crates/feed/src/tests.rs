@@ -2,7 +2,7 @@
 
 use crate::{
     Form,
-    cursor::{ArchiveCursor, Cursor, Scope},
+    cursor::{ArchiveCursor, Cursor, Scope, Unmarked},
     machine::{
         Progress,
         trail::{LogTrail, Partial, SentRange, Stretch, Tally, Trail},
@@ -41,7 +41,14 @@ fn cursor() -> Cursor {
         Scope { cluster: ring.cluster, table: TableId([4; 16]), form: Form::Writes, first_token, last_token, dc };
     let mut progress = Progress::new(&scope.members(&ring, &"kv".parse().unwrap()), None, table().since);
     progress.begin_at(ring.nodes[0].id, place());
-    Cursor { scope, table: table(), snapshot: Some(Token(0)), places: progress.places(), trail: trail() }
+    Cursor {
+        scope,
+        table: table(),
+        snapshot: Some(Token(0)),
+        places: progress.places(),
+        trail: trail(),
+        unmarked: Unmarked::Unknown,
+    }
 }
 
 fn trail() -> Trail {
@@ -85,6 +92,14 @@ fn a_cursor_and_the_messages_keep_their_bytes() {
     let answer = answers[0].clone().map(|page| TimedPage { page, settled: 8, waited_ms: 3, past });
     let lines = [cursor().encode(&ring(6)), archive_cursor().encode(&ring(6)), hex(&read), hex(&answer)];
     insta::assert_snapshot!("format_6", lines.join("\n"));
+}
+
+#[test]
+fn a_cursor_of_format_8_tells_of_rows_without_a_marker() {
+    let cursor = Cursor { unmarked: Unmarked::Sent { dropped_columns: 2 }, ..cursor() };
+    let [new, old] = [8, 7].map(|format| cursor.clone().encode(&ring(format)));
+    assert_eq!([&new, &old].map(|text| Cursor::decode(text).unwrap().unmarked), [cursor.unmarked, Unmarked::Unknown]);
+    insta::assert_snapshot!(new);
 }
 
 #[test]

@@ -54,17 +54,19 @@ impl Reader<'_> {
     }
 
     /// A scan of a table that has the certain writes of `least`, and any of its other writes, but no logged batch in part.
-    /// Returns false if those are too many to try.
+    /// Returns false if some partition has too many of those to try.
     pub fn scan_between(&self, least: &Log) -> Outcome<bool> {
         let required = BTreeSet::from_iter(least.writes().filter(|it| it.is_certain).map(|it| it.serial));
         let (mut found, mut writes) = (self.by_partition(self.rows("")?), BTreeMap::<_, Vec<_>>::new());
         self.table.log.writes().for_each(|it| writes.entry(self.key_texts(&it.partition)).or_default().push(it));
-        let mut batches = Batches::default();
+        let (mut batches, mut is_all_judged) = (Batches::default(), true);
         for (partition, writes) in writes {
             let (required, optional): (Vec<_>, Vec<_>) =
                 writes.into_iter().partition(|it| required.contains(&it.serial));
             if optional.len() > OPTIONAL_WRITES_MAX {
-                return Ok(false);
+                found.remove(&partition);
+                is_all_judged = false;
+                continue;
             }
             let rows_with = |chosen: usize| {
                 let mut log = Log::default();
@@ -88,7 +90,7 @@ impl Reader<'_> {
         batches.check(self.name)?;
         match found.into_values().flatten().next() {
             Some(row) => wrong(format!("{} has a row from after its time: {}", self.name, self.described(&row))),
-            None => Ok(true),
+            None => Ok(is_all_judged),
         }
     }
 

@@ -458,3 +458,35 @@ fn the_command_resumes_from_its_cursor_file_and_mends_a_line_that_a_kill_has_tor
     mirror.assert_equal(&cql);
     assert_eq!(of_kind(&events, "reset").len(), 1);
 }
+
+#[test]
+fn a_dropped_column_is_a_gap_exactly_if_it_may_end_a_row_of_the_consumer() {
+    let sandboxes = Sandboxes::new("changes_dropped_column", 1);
+    let cluster = Cluster::start(&sandboxes);
+    let (node, cql) = (cluster.node(1), sandboxes.cql(1, CLIENT));
+    create_table(&cql, 1);
+    let insert = "INSERT INTO $t (k, c, x) VALUES (1, 1, 1)";
+    let update = "UPDATE $t SET x = 1 WHERE k = 1 AND c = 1";
+    let cases: [(&[&str], &str, bool); 7] = [
+        (&[insert], "ALTER TABLE $t DROP x", false),
+        (&[&format!("{insert} USING TTL 9000")], "ALTER TABLE $t DROP x", false),
+        (&[update], "ALTER TABLE $t DROP x", true),
+        (&[&format!("{insert} USING TTL 9000"), update], "ALTER TABLE $t DROP x", true),
+        (&["UPDATE $t SET s = 1 WHERE k = 1"], "ALTER TABLE $t DROP s", true),
+        (&["ALTER TABLE $t DROP y", update], "ALTER TABLE $t ADD z int", false),
+        (&[update], "TRUNCATE $t; ALTER TABLE $t DROP x", false),
+    ];
+    for (number, (before, after, is_gap)) in cases.into_iter().enumerate() {
+        let run = |text: &str| at_quorum(&cql, &text.replace("$t", &format!("shop.t{number}")));
+        run("CREATE TABLE $t (k int, c int, s int static, x int, y int, PRIMARY KEY (k, c)) WITH cdc = true");
+        before.iter().for_each(|text| run(text));
+        let cursor_after = |query: &str| {
+            let events = events_of(node, &format!("/changes/shop/t{number}?once=true&{query}"));
+            format!("cursor={}", last_mark(&events)["cursor"].as_str().unwrap())
+        };
+        let cursor = cursor_after(&cursor_after("snapshot=true"));
+        after.split("; ").for_each(run);
+        let resumed = node.get(&format!("/changes/shop/t{number}?once=true&{cursor}"));
+        assert_eq!(resumed.status, if is_gap { 410 } else { 200 }, "{before:?}, {after}: {}", resumed.text());
+    }
+}

@@ -5,7 +5,9 @@ use super::{
     rows::{Answer, Failure, Rows},
 };
 use crate::{
-    FeedError, limits,
+    FeedError,
+    cursor::Unmarked,
+    limits,
     machine::{Outcome, Part, Span, Target, first_position, partition_hash},
     render::{Line, Object},
 };
@@ -53,6 +55,9 @@ impl Feed {
 
     fn send_rows(&mut self, source: Option<NodeId>, target: &Target, rows: Rows) -> Result<Outcome, FeedError> {
         let (Target { key, part }, Rows { partition: found, visible_at, next, witnesses }) = (target, rows);
+        if self.unmarked == Unmarked::None && self.renderer.has_unmarked_rows(&found, visible_at) {
+            self.unmarked = Unmarked::Sent { dropped_columns: self.renderer.table.dropped_column_count() };
+        }
         let mut lines = match part {
             Part::Statics => {
                 let line = self.renderer.statics(key, &found, visible_at, source.is_none());

@@ -92,6 +92,7 @@ impl Feed {
             snapshot: self.snapshot.as_ref().map(Snapshot::token),
             places: self.logs.progress().places(),
             trail: Trail { snapshot: self.snapshot.as_ref().and_then(Snapshot::within), ..self.merge.trail() },
+            unmarked: self.unmarked,
         };
         let covers = |proven: Completeness| match (&self.scope.dc, proven.is_of_all) {
             (Some(_), _) => "local_quorum",

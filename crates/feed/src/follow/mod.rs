@@ -13,9 +13,9 @@ mod snapshot;
 mod window;
 
 use crate::{
-    FeedError, Feeds,
+    FeedError, Feeds, Form,
     ask::Logs,
-    cursor::Scope,
+    cursor::{Scope, Unmarked},
     limits,
     machine::{Merge, Plan, Stretch, Target},
     memory::FeedMemory,
@@ -39,6 +39,7 @@ pub struct Feed {
     scope: Scope,
     /// The table as the consumer knows it.
     table: Definition,
+    unmarked: Unmarked,
     renderer: Renderer,
     skips_unreadable: bool,
     logs: Logs,
@@ -216,12 +217,16 @@ impl Feed {
             self.renderer.schema(&mut self.out);
         }
         self.logs.reader.interrupt();
-        self.follow_generation(now);
-        Ok(())
+        self.follow_generation(now)
     }
 
     /// Takes a new definition. No page has writes of a later generation than it was asked for, so all places stay valid.
-    fn follow_generation(&mut self, now: Definition) {
+    fn follow_generation(&mut self, now: Definition) -> Result<(), FeedError> {
+        let has_no_rows = self.table.id != now.id || self.scope.form == Form::Writes;
+        let unmarked =
+            if has_no_rows { Some(Unmarked::None) } else { self.unmarked.follow(self.table, &self.renderer.table) };
+        let why = "the table's columns have changed, and a dropped one may have ended rows that had no other value";
+        self.unmarked = unmarked.ok_or_else(|| FeedError::Gap { why: why.into() })?;
         if self.table != now {
             self.merge.forget_rows();
         }
@@ -230,5 +235,6 @@ impl Feed {
             (self.snapshot, self.merge, self.unrecalled) = Default::default();
             self.logs.clear();
         }
+        Ok(())
     }
 }

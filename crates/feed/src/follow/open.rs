@@ -4,7 +4,7 @@ use super::{Feed, Marks, Snapshot, Window};
 use crate::{
     FeedError, FeedOptions, Feeds, Form,
     ask::Logs,
-    cursor::{Cursor, Scope},
+    cursor::{Cursor, Scope, Unmarked},
     limits,
     machine::{Merge, Pace, Progress, Trail},
     memory::FeedMemory,
@@ -41,6 +41,12 @@ impl Feed {
         let scope = Scope { cluster: ring.cluster, table: table.identity(), form, first_token, last_token, dc };
         cursor.iter().try_for_each(|cursor| scope.check(&cursor.scope))?;
         let now = checked(&table, &ring, &options)?;
+        let unmarked = match &cursor {
+            // A snapshot sends no deletions, so the rows that it has sent since the cursor's mark would stay.
+            Some(cursor) if cursor.snapshot.is_some() && cursor.table.revision != now.revision => Unmarked::Unknown,
+            Some(cursor) => cursor.unmarked,
+            None => Unmarked::None,
+        };
         let (known, snapshot, mut trail, progress) = match cursor {
             Some(Cursor { table, snapshot, places, trail, .. }) => (table, snapshot, trail, Progress::resume(places)),
             None => (
@@ -55,6 +61,7 @@ impl Feed {
             skips_unreadable: options.skips_unreadable,
             scope,
             table: known,
+            unmarked,
             logs: Logs::new(feeds.clone(), progress, Pace::of_table(!options.is_once)),
             ring,
             snapshot: snapshot.map(|token| Snapshot::resume(token, trail.snapshot.take())),
@@ -77,7 +84,7 @@ impl Feed {
             feeds,
         };
         feed.renderer.schema(&mut feed.out);
-        feed.follow_generation(now);
+        feed.follow_generation(now)?;
         if options.cursor.is_some() {
             feed.check_places().await?;
         } else {

@@ -39,6 +39,17 @@ impl Renderer {
         Vec::from_iter(only.map(|line| (Part::Row(ClusteringKey::default()), line)))
     }
 
+    /// Whether a value would keep a row or the static columns alive for longer than a marker does.
+    pub fn has_unmarked_rows(&self, found: &Partition, now: Timestamp) -> bool {
+        let end = |value: Option<&Lww>| value.and_then(|value| value.exp).unwrap_or(Timestamp::MAX);
+        let outlives = |row: &RowView, marker: Option<&Lww>| {
+            let mut cells = row.cells.iter().filter(|(id, _)| !self.table.has_dropped(id.column));
+            cells.any(|(_, cell)| marker.is_none() || end(cell.lww.as_ref()) > end(marker))
+        };
+        let view = found.view(now, self.table.floor());
+        outlives(&view.statics, None) || view.rows.iter().any(|(_, row)| outlives(row, row.marker.as_ref()))
+    }
+
     fn upsert(&self, key: &PartitionKey, row: &ClusteringKey, view: &RowView, found: &Partition) -> Rendered {
         let stored = self.table.has_entries().then(|| found.rows.get(row)).flatten();
         let (event, has_values) = self.with_row(self.about("upsert", key, Some(row))?, key, Some(row), view, stored)?;

@@ -40,6 +40,7 @@ pub fn table(drill: &mut Drill, name: &str) -> Outcome {
             let column = &definition.columns[any];
             drill.execute(&format!("{alter} DROP {}", column.name))?;
             drill.table_mut(name).log.drop_column(&column.name);
+            drill.note_dropped_column(name);
             drill.table_mut(name).definition.columns.remove(any);
             if drill.dice.percent(40) && !definition.has_counters() {
                 drill.execute(&format!("{alter} ADD {}", column.cql()))?;

@@ -116,6 +116,13 @@ impl Mirror {
                 self.is_replacing = true;
             }
             "replaced" => self.is_replacing = false,
+            // A consumer need not know that a row ends with its last column.
+            "mark"
+                if self.form == Form::Rows
+                    && self.rows.iter().any(|(key, row)| key.clustering.is_some() && row.cells.is_empty()) =>
+            {
+                return None;
+            }
             _ => {}
         }
         Some(())

@@ -59,6 +59,7 @@ struct Feed {
     logs: Logs,
     /// Whether the stream's node was killed since the consumer's last turn.
     is_severed: bool,
+    has_lost_column: bool,
 }
 
 /// The consumers' turn after a step of the story. After the last step each must catch up.
@@ -94,6 +95,10 @@ impl Drill<'_> {
     /// Notes that the streams of a killed node have ended. A leaving node does not wait for their consumers.
     pub fn sever_consumers(&mut self, node: &str) {
         self.consumers.iter_mut().for_each(|consumer| consumer.feed.is_severed |= consumer.node == node);
+    }
+
+    pub fn note_dropped_column(&mut self, table: &str) {
+        self.consumers.iter_mut().for_each(|consumer| consumer.feed.has_lost_column |= consumer.name == table);
     }
 
     /// Enters the model's tables into the consumers' histories. It must run between any two changes of a table.
@@ -315,12 +320,15 @@ impl Consumer {
     fn take_error(&mut self, drill: &mut Drill, error: &Value) -> Outcome {
         let (is_former, has_successor) = (self.table(drill).is_none(), drill.table(&self.name).is_some());
         let logs = &self.feed.logs;
+        let is_of_column =
+            self.feed.has_lost_column && self.mirror.form == Form::Rows && text(&error["detail"]).contains("column");
         match (error["status"].as_u64(), error["code"].as_str()) {
             (Some(429 | 503 | 504), _) => {
                 self.tell(drill, &format!("loses its stream: {}", error["detail"]));
                 drill.count("feed: streams that broke");
                 self.stream = None;
             }
+            (_, Some("K0431")) if is_of_column => self.start_over(drill, "feed: dropped columns", "has lost a column"),
             (_, Some("K0431")) if logs.may_have_gap() => self.start_over(drill, "feed: gaps", "has a gap"),
             (_, Some("K0138")) if is_former && has_successor => {
                 self.start_over(drill, "feed: cursors of a former table or cluster refused", "has its cursor refused");
