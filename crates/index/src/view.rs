@@ -126,6 +126,41 @@ impl ViewKey {
 
     /// The key in the view of a row whose `cell` has this value; None if a filter leaves the row out.
     pub fn place(&self, key: &PartitionKey, row: &[u8], cell: &[u8]) -> Result<Option<ViewPlace>, ValueError> {
+        self.place_by(key, row, cell, |key, row| {
+            Ok((self.partition_of(key)?, clustering_key(&self.clustering_columns, row)?))
+        })
+    }
+
+    /// A place near the key of a row that `is_too_long`, so that the reads which should show the row meet its term and fail.
+    /// No query can name a partition key that is too long, so such a row is put where scans begin.
+    fn place_of_long(&self, key: &PartitionKey, row: &[u8], cell: &[u8]) -> Option<ViewPlace> {
+        let shortened = |key: &[&[u8]], row: &[&[u8]]| {
+            let mut start = Vec::new();
+            for (value, column) in row.iter().zip(&self.clustering_columns) {
+                put_column(column, value, &mut start)?;
+            }
+            start.truncate(SHORT_BYTES);
+            Ok((self.partition_of(key).unwrap_or_else(|_| first_partition()), ClusteringKey(start.into())))
+        };
+        self.place_by(key, row, cell, shortened).unwrap_or_else(|_| Some((first_partition(), ClusteringKey::default())))
+    }
+
+    fn partition_of(&self, values: &[&[u8]]) -> Result<DecoratedKey, ValueError> {
+        match partition_key(values) {
+            // As in Cassandra, a scan shows such a row first, although no query can name its key.
+            Err(ValueError::EmptyKey) => Ok(first_partition()),
+            key => key.map(|key| DecoratedKey::new((self.base.token_of)(&key), key)),
+        }
+    }
+
+    /// `place` makes the key from the values of the view's partition key and clustering columns.
+    fn place_by(
+        &self,
+        key: &PartitionKey,
+        row: &[u8],
+        cell: &[u8],
+        place: impl FnOnce(&[&[u8]], &[&[u8]]) -> Result<ViewPlace, ValueError>,
+    ) -> Result<Option<ViewPlace>, ValueError> {
         let (of_partition, mut of_row) =
             (partition_key_values(self.base.partition_columns, key)?, ClusteringValues::default());
         of_row.read(&self.base.clustering, row)?;
@@ -141,15 +176,15 @@ impl ViewKey {
                 return Ok(None);
             }
         }
-        let key = match partition_key(&values(&self.partition_key)) {
-            // As in Cassandra, a scan shows such a row first, although no query can name its key.
-            Err(ValueError::EmptyKey) => DecoratedKey::new(Token::MIN, PartitionKey::copy_from(&[])),
-            key => key.map(|key| DecoratedKey::new((self.base.token_of)(&key), key))?,
-        };
-        Ok(Some((key, clustering_key(&self.clustering_columns, &values(&self.clustering))?)))
+        place(&values(&self.partition_key), &values(&self.clustering)).map(Some)
     }
 
-    /// Whether the view would lack a row because its key there passes the limits of length.
+    #[doc(hidden)]
+    pub fn base_token(&self, key: &PartitionKey) -> Token {
+        (self.base.token_of)(key)
+    }
+
+    /// Whether the view cannot show a row because its key there passes the limits of length.
     #[doc(hidden)]
     pub fn is_too_long(&self, key: &PartitionKey, row: &[u8], cell: &[u8]) -> bool {
         key.as_bytes().len() + row.len() + cell.len() > SHORT_BYTES
@@ -176,12 +211,7 @@ impl ViewKey {
                 }
                 value = values.get(position).unwrap_or_default();
             }
-            let start = out.len();
-            let is_sortable = put_sortable(&column.ty, value, out).is_ok();
-            if column.order == Order::Descending {
-                out[start..].iter_mut().for_each(|byte| *byte = !*byte);
-            }
-            if !is_sortable || !may_begin(out) {
+            if put_column(column, value, out).is_err() || !may_begin(out) {
                 return false;
             }
         }
@@ -195,9 +225,15 @@ impl ViewKey {
         let mut take = |_: &[u8], cell: &[u8]| {
             let key = PartitionKey::copy_from(entry.key);
             buffer.clear();
-            match self.place(&key, row, cell) {
+            let place = match self.place(&key, row, cell) {
+                Err(ValueError::KeyLength { .. } | ValueError::StoredLength { .. }) => {
+                    Ok(self.place_of_long(&key, row, cell))
+                }
+                place => place,
+            };
+            match place {
                 Ok(Some(place)) => put_row(&place.0, place.1.as_bytes(), AT, buffer),
-                Ok(None) | Err(ValueError::KeyLength { .. } | ValueError::StoredLength { .. }) => return,
+                Ok(None) => return,
                 Err(_) => buffer.push(UNORDERED),
             }
             put_place(entry.key, Some(row), buffer);
@@ -216,6 +252,20 @@ impl ViewKey {
     pub fn query(&self, ranges: &[TermRange], order: Order) -> IndexQuery {
         IndexQuery::new(self.id, Sought::View { ranges: ranges.to_vec(), order })
     }
+}
+
+fn first_partition() -> DecoratedKey {
+    DecoratedKey::new(Token::MIN, PartitionKey::EMPTY)
+}
+
+#[inline]
+fn put_column(column: &KeyColumn, value: &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
+    let start = out.len();
+    put_sortable(&column.ty, value, out)?;
+    if column.order == Order::Descending {
+        out[start..].iter_mut().for_each(|byte| *byte = !*byte);
+    }
+    Ok(())
 }
 
 fn token_bytes(token: Token) -> [u8; 8] {

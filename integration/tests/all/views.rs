@@ -136,6 +136,34 @@ fn a_view_and_a_search_by_codes_are_right_on_more_nodes_than_replicas_with_one_t
 }
 
 #[test]
+fn a_read_of_a_view_fails_while_it_would_lack_an_older_row_with_too_long_a_key() {
+    let sandbox = Sandbox::new("views_older_long_keys");
+    let node = Node::start(&sandbox, &[]);
+    let cql = crate::columns::cql(&node);
+    script(&cql, &SCHEMA.replace(": 3", ": 1"));
+    script(&cql, "CREATE TABLE game.t (k int, c int, v text, PRIMARY KEY (k, c))");
+    let set = |k, c, v: &str| cql.query(&format!("UPDATE game.t SET v = '{v}' WHERE k = {k} AND c = {c}")).map(drop);
+    (0..300).for_each(|c| set(1, c, &format!("a{c}")).unwrap());
+    [(1, "m".repeat(70_000)), (2, "b".into())].iter().for_each(|(k, v)| set(*k, 300, v).unwrap());
+    for (name, key) in [("within", "k, v, c"), ("by_v", "v, k, c")] {
+        let known = "k IS NOT NULL AND c IS NOT NULL AND v IS NOT NULL";
+        script(
+            &cql,
+            &format!("CREATE MATERIALIZED VIEW game.{name} AS SELECT * FROM game.t WHERE {known} PRIMARY KEY ({key})"),
+        );
+    }
+    let count = |rest: &str| numbers(&cql, &format!("SELECT count(*) FROM game.{rest}"))[0];
+    let lacking = ["within WHERE k = 1", "within WHERE k = 1 AND v > 'l'", "within", "by_v"];
+    for rest in lacking {
+        let error = cql.query(&format!("SELECT count(*) FROM game.{rest}")).unwrap_err().to_string();
+        assert!(error.contains("cannot show a row of game.t with the token -4069959284402364209"), "{rest}: {error}");
+    }
+    assert_eq!(["within WHERE k = 2", "within WHERE k = 1 AND v < 'l'", "by_v WHERE v = 'b'"].map(count), [1, 300, 1]);
+    set(1, 300, "m").unwrap();
+    assert_eq!(lacking.map(count), [301, 1, 302, 302]);
+}
+
+#[test]
 fn a_write_that_a_view_could_not_show_is_refused() {
     let sandbox = Sandbox::new("views_long_keys");
     let node = Node::start(&sandbox, &[]);

@@ -68,13 +68,42 @@ impl Listed {
 
     /// Whether a candidate of another index is one of this index too, or lies beyond this page.
     fn admits(&self, key: &DecoratedKey, place: &Place) -> bool {
-        let (first, last) = match (place, place.key()) {
-            (Place::Row(..), _) if !self.is_of_partitions => (key.clone(), key.clone()),
-            (_, Some(of)) => (Place::Before(of.clone()).at(key.token), Place::After(of.clone()).at(key.token)),
-            (_, None) => return false,
+        match place {
+            Place::Row(..) if !self.is_of_partitions => self.may_have(key, key),
+            _ => self.admits_partition(key.token, place),
+        }
+    }
+
+    /// As `admits`, for any row of the candidate's partition.
+    fn admits_partition(&self, token: Token, place: &Place) -> bool {
+        let admits = |of: &PartitionKey| {
+            self.may_have(&Place::Before(of.clone()).at(token), &Place::After(of.clone()).at(token))
         };
-        self.end.as_ref().is_some_and(|end| last > *end)
-            || self.keys.get(self.keys.partition_point(|key| *key < first)).is_some_and(|key| *key <= last)
+        place.key().is_some_and(admits)
+    }
+
+    fn may_have(&self, first: &DecoratedKey, last: &DecoratedKey) -> bool {
+        self.end.as_ref().is_some_and(|end| last > end)
+            || self.keys.get(self.keys.partition_point(|key| key < first)).is_some_and(|key| key <= last)
+    }
+}
+
+/// The partitions that the searches of one page have met.
+struct Searched {
+    start: ScanPosition,
+    /// The last partition of which the page has taken candidates.
+    taken: Option<PartitionKey>,
+    /// The last partition that was written between its search and its read.
+    changed: Option<PartitionKey>,
+}
+
+impl Searched {
+    /// The position at which the page has entered a partition.
+    fn start_of(&self, key: &PartitionKey) -> ScanPosition {
+        match &self.start {
+            ScanPosition::Within { key: first, .. } if first == key => self.start.clone(),
+            _ => ScanPosition::Within { key: key.clone(), from: Bound::Unbounded },
+        }
     }
 }
 
@@ -117,48 +146,28 @@ impl<R: Reader> Execution<'_, R> {
         only: Option<&PartitionKey>,
         page: &mut Collector<'_>,
     ) -> Next<R> {
-        let (start, attempt) = (from.clone(), &self.rows.attempt);
-        // The last partition of which the page has taken candidates, and the last one that has changed.
-        let (mut taken, mut changed) = (None, None);
+        let (attempt, mut searched) =
+            (&self.rows.attempt, Searched { start: from.clone(), taken: None, changed: None });
         while only.is_none_or(|only| self.has_rows_from(only, &from)) {
             self.before_read(page)?;
             self.rows.begin_search();
             let count = page.rows_wanted().min(CANDIDATES_AT_ONCE);
-            let Candidates { mut places, next } = self.candidates(lookups, &from, through, count).await?;
-            places.retain(|place| only.is_none_or(|only| place.key() == Some(only)));
-            // A row may have moved to a place that an earlier search has passed, or between the searches of two indexes.
-            let doubted = attempt.open().or(only.filter(|_| lookups.len() > 1).cloned());
-            let stop = if attempt.avoids_candidates() || matches!(places.first(), Some(Place::Partition(_))) {
-                let is_doubted = |key: &PartitionKey| {
-                    places.first().and_then(Place::key) != Some(key) || taken.as_ref() == Some(key)
-                };
-                let doubted = doubted.filter(|key| !attempt.avoids_candidates() && is_doubted(key));
-                let stop = self.read_partitions(&places, from, next.as_ref(), page).await?;
-                if self.changed_among(doubted).await?.is_some() {
-                    return Err(SelectError::Changed);
-                }
-                Stop::At(stop)
-            } else {
-                let is_read = |key: &PartitionKey| self.rows_among(places.iter()).first().is_some_and(|it| it.0 == key);
-                match self.changed_among(doubted.filter(|key| !is_read(key))).await? {
-                    Some(key) => Stop::Changed(key),
-                    None => self.read_candidates(&places, next.as_ref(), &mut taken, page).await?,
-                }
-            };
+            let mut found = self.candidates(lookups, &from, through, count).await?;
+            found.places.retain(|place| only.is_none_or(|only| place.key() == Some(only)));
+            let stop = self.read_found(&found, from, &mut searched.taken, page).await?;
             page.budget.note_stopped_read(true);
             let next = match stop {
-                Stop::At(stop) => stop.or(next),
-                Stop::Changed(key) if taken.as_ref() == Some(&key) => return Err(SelectError::Changed),
-                Stop::Changed(key) => {
-                    let is_first = matches!(&start, ScanPosition::Within { key: first, .. } if *first == key);
-                    let first_row = || ScanPosition::Within { key: key.clone(), from: Bound::Unbounded };
-                    from = if is_first { start.clone() } else { first_row() };
+                Stop::At(stop) => stop.or(found.next),
+                Stop::Changed(key) if searched.taken.as_ref() == Some(&key) => return Err(SelectError::Changed),
+                // A client's own last write may seem later than its search, so one more search is tried.
+                Stop::Changed(key) if searched.changed.as_ref() != Some(&key) => {
                     attempt.set_open(None);
-                    // A client's own last write may seem later than its search, so one more search is tried.
-                    if changed.replace(key.clone()).as_ref() != Some(&key) {
-                        continue;
-                    }
-                    let stop = self.read_named(std::slice::from_ref(&key), Some(from), page).await?;
+                    (from, searched.changed) = (searched.start_of(&key), Some(key));
+                    continue;
+                }
+                Stop::Changed(key) => {
+                    attempt.set_open(None);
+                    let stop = self.read_named(std::slice::from_ref(&key), Some(searched.start_of(&key)), page).await?;
                     stop.or(Some(ScanPosition::After(key)))
                 }
             };
@@ -169,6 +178,31 @@ impl<R: Reader> Execution<'_, R> {
             }
         }
         Ok(None)
+    }
+
+    /// Reads what one search has found. The partition that the search before it has left open is checked for writes too,
+    /// because a row may have moved to a place that both have missed.
+    async fn read_found(
+        &self,
+        Candidates { places, next }: &Candidates,
+        from: ScanPosition,
+        taken: &mut Option<PartitionKey>,
+        page: &mut Collector<'_>,
+    ) -> Result<Stop, SelectError<R::Error>> {
+        let (attempt, next) = (&self.rows.attempt, next.as_ref());
+        if attempt.avoids_candidates() {
+            return self.read_partitions(places, from, next, page).await.map(Stop::At);
+        }
+        if let Some(Place::Partition(first)) = places.first() {
+            let unread = attempt.open().filter(|open| open != first || taken.as_ref() == Some(open));
+            let stop = self.read_partitions(places, from, next, page).await?;
+            return self.changed_among(unread).await?.map_or(Ok(Stop::At(stop)), |_| Err(SelectError::Changed));
+        }
+        let is_read = |key: &PartitionKey| self.rows_among(places.iter()).first().is_some_and(|it| it.0 == key);
+        match self.changed_among(attempt.open().filter(|open| !is_read(open))).await? {
+            Some(key) => Ok(Stop::Changed(key)),
+            None => self.read_candidates(places, next, taken, page).await,
+        }
     }
 
     /// The partition, if it has been written since its first search.
@@ -204,9 +238,16 @@ impl<R: Reader> Execution<'_, R> {
         });
         let Some(best) = pages.pop() else { unreachable!("an access by index has a lookup") };
         let mut places = Vec::with_capacity(best.keys.len());
-        for key in &best.keys {
-            let place = place_of(key)?;
-            places.extend(pages.iter().all(|other| other.admits(key, &place)).then_some(place));
+        let mut all = best.keys.iter().map(|key| Ok((key, place_of(key)?))).collect::<Result<Vec<_>, Refusal>>()?;
+        all.retain(|(_, place)| !matches!(place, Place::Row(_, row) if !is_within(self.slices, row)));
+        for partition in all.chunk_by(|(_, one), (_, other)| one.key() == other.key()) {
+            let common = partition.iter().filter(|(key, place)| pages.iter().all(|other| other.admits(key, place)));
+            let (before, (key, first)) = (places.len(), &partition[0]);
+            places.extend(common.map(|(_, place)| place.clone()));
+            // A write between two searches can leave them no row in common. The read of any one tells of that write.
+            if places.len() == before && pages.iter().all(|other| other.admits_partition(key.token, first)) {
+                places.push(first.clone());
+            }
         }
         Ok(Candidates { places, next: best.end.as_ref().map(position_after).transpose()? })
     }

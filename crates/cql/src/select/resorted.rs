@@ -17,7 +17,7 @@ use crate::{
 };
 use kula_coordinator::{Isolation, RowSelection, ScanPosition, Snapshot};
 use kula_lattice::{CellId, Partition, Row, RowsBuilder, Slice, SortedMap, codec::ShownCells};
-use kula_types::{ClusteringKey, PartitionKey, Timestamp};
+use kula_types::{ClusteringKey, PartitionKey, Timestamp, limits::KEY_BYTES_MAX};
 use kula_values::key::ClusteringValues;
 use std::{
     ops::{Bound, Range},
@@ -97,25 +97,29 @@ impl<'a> FirstRows<'a> {
         FirstRows { view, key, wanted, is_reverse, rows_max, bytes_max, kept, buffer, bytes: 0, is_cut: false, scratch }
     }
 
-    fn add(&mut self, rows: &SortedMap<ClusteringKey, Row>, visible_at: Timestamp) {
+    fn add(&mut self, rows: &SortedMap<ClusteringKey, Row>, visible_at: Timestamp) -> Result<(), Refusal> {
         match rows.encoded() {
             Some(rows) => rows
                 .rows()
-                .for_each(|(key, row)| self.offer(key, Cells::Encoded { row, buffer: rows.bytes(), visible_at })),
-            None => rows.iter().for_each(|(key, row)| self.offer(key.as_bytes(), Cells::Stored { row, visible_at })),
+                .try_for_each(|(key, row)| self.offer(key, Cells::Encoded { row, buffer: rows.bytes(), visible_at })),
+            None => {
+                rows.iter().try_for_each(|(key, row)| self.offer(key.as_bytes(), Cells::Stored { row, visible_at }))
+            }
         }
     }
 
-    fn offer(&mut self, row: &[u8], cells: Cells) {
-        let (Some(cell), (values, key)) = (key_cell(self.view, cells), &mut self.scratch) else { return };
+    fn offer(&mut self, row: &[u8], cells: Cells) -> Result<(), Refusal> {
+        let (Some(cell), (values, key)) = (key_cell(self.view, cells), &mut self.scratch) else { return Ok(()) };
         let next_start =
             |key: &[u8]| self.wanted.get(self.wanted.partition_point(|it| !is_below(key, &it.end))).map(|it| &it.start);
         let may_begin =
             |part: &[u8]| next_start(part).is_some_and(|start| !is_below(part, &start[..start.len().min(part.len())]));
-        if !self.view.key.put_clustering((self.key, row, cell), may_begin, values, key)
-            || next_start(key).is_none_or(|start| is_below(key, start))
-        {
-            return;
+        if !self.view.key.put_clustering((self.key, row, cell), may_begin, values, key) {
+            let is_wanted = key.len() + cell.len() > KEY_BYTES_MAX / 2 && may_begin(key);
+            return if is_wanted { super::view::check_length(self.view, self.key, row, cell) } else { Ok(()) };
+        }
+        if next_start(key).is_none_or(|start| is_below(key, start)) {
+            return Ok(());
         }
         let (start, mut prefix) = (self.buffer.len(), [0; 16]);
         prefix.iter_mut().zip(key.iter()).for_each(|(to, byte)| *to = *byte);
@@ -138,6 +142,7 @@ impl<'a> FirstRows<'a> {
                 self.compact();
             }
         }
+        Ok(())
     }
 
     /// Drops the rows beyond the limits. With `sorts` the others are then in the order of the read.
@@ -251,7 +256,7 @@ impl<R: Reader> Rows<'_, R> {
             let isolation = Isolation { reads_again: true, ..self.isolation(0, snapshot) };
             let answer = self.read_whole_rows(&view.stored, key, next_read(from, rows, bytes), isolation).await?;
             let (read, visible_at) = (&answer.page.partition.rows, answer.page.visible_at);
-            first.add(read, visible_at);
+            first.add(read, visible_at)?;
             (rows, bytes) = (rows + read.len(), bytes + read.page_bytes());
             (from, snapshot) = (answer.page.next, answer.snapshot);
             if from.is_none() {
@@ -318,7 +323,7 @@ impl<R: Reader> Rows<'_, R> {
             }
             let answer = self.read_for_view(view, key, next_read(from, rows, bytes)).await?;
             let read = &answer.partition.rows;
-            first.add(read, answer.visible_at);
+            first.add(read, answer.visible_at)?;
             (from, visible_at) = (answer.next, visible_at.min(answer.visible_at));
             if from.is_none() {
                 self.attempt.set_open(Some(key));

@@ -311,7 +311,7 @@ impl<'a, 'r, R: Reader> Gathering<'a, 'r, R> {
                 for (cells, row) in
                     pick(&answer.partition.rows, &rows[..covered]).into_iter().zip(rows.drain(..covered))
                 {
-                    self.take((key, row), cells, answer.visible_at);
+                    self.take((key, row), cells, answer.visible_at)?;
                 }
             }
         }
@@ -339,7 +339,7 @@ impl<'a, 'r, R: Reader> Gathering<'a, 'r, R> {
         let pieces = self.rows.read_some(batch.iter().map(|it| self.read_row(&it.row))).await?;
         for (candidate, piece) in batch.iter().zip(&pieces) {
             let Content::Stored(partition) = &piece.content else { unreachable!("a view's table has rows") };
-            self.take((&candidate.row.0, &candidate.row.1), partition.rows.values().next().cloned(), piece.visible_at);
+            self.take((&candidate.row.0, &candidate.row.1), partition.rows.values().next().cloned(), piece.visible_at)?;
             self.confirm(candidate);
         }
         Ok(pieces.len())
@@ -362,13 +362,20 @@ impl<'a, 'r, R: Reader> Gathering<'a, 'r, R> {
     }
 
     /// Puts a row of the table under the key that it has now, if that lies in the ranges.
-    fn take(&mut self, (key, clustering): (&PartitionKey, &ClusteringKey), row: Option<Row>, visible_at: Timestamp) {
+    fn take(
+        &mut self,
+        (key, clustering): (&PartitionKey, &ClusteringKey),
+        row: Option<Row>,
+        visible_at: Timestamp,
+    ) -> Result<(), Refusal> {
         self.read.insert((key.clone(), clustering.clone()));
         self.key_bytes +=
             size_of_val(key) + size_of_val(clustering) + key.as_bytes().len() + clustering.as_bytes().len();
-        let Some(mut row) = row else { return };
-        let Some(cell) = key_cell(self.view, Cells::Stored { row: &row, visible_at }) else { return };
-        let Ok(Some(place)) = self.view.key.place(key, clustering.as_bytes(), cell) else { return };
+        let Some(mut row) = row else { return Ok(()) };
+        let Some(cell) = key_cell(self.view, Cells::Stored { row: &row, visible_at }) else { return Ok(()) };
+        let Ok(Some(place)) = self.view.key.place(key, clustering.as_bytes(), cell) else {
+            return check_length(self.view, key, clustering.as_bytes(), cell);
+        };
         let own = terms_of_rows(&place.0, Bound::Included(&place.1), Bound::Included(&place.1));
         let ranges = &self.wanted.ranges;
         if ranges[ranges.partition_point(|range| range.end <= own.start)..]
@@ -380,7 +387,21 @@ impl<'a, 'r, R: Reader> Gathering<'a, 'r, R> {
             super::scales::add_table_key(self.view, key, &mut row);
             self.found.insert(place, row);
         }
+        Ok(())
     }
+}
+
+/// Refuses a read that should show a row whose key in the view is too long. Such a row is older than the view, or was restored.
+pub(super) fn check_length(view: &View, key: &PartitionKey, row: &[u8], cell: &[u8]) -> Result<(), Refusal> {
+    if !view.key.is_too_long(key, row, cell) {
+        return Ok(());
+    }
+    let (table, token) = (&view.stored, view.key.base_token(key).0);
+    let problem = format!(
+        "the view cannot show a row of {}.{} with the token {token}, because its key in the view would pass 64 KiB; find that row in its partition, and shorten or delete it",
+        table.keyspace, table.name
+    );
+    Err(Reason::Typed { problem, code: &kula_operator::codes::STATEMENT_TOO_LARGE }.into())
 }
 
 fn parsed(terms: &[Vec<u8>]) -> Result<Vec<Candidate>, Refusal> {

@@ -4,7 +4,7 @@ use super::store::{Row, Store};
 use proptest::{collection::vec, prelude::*, sample::select};
 
 /// Each shows the partition key first. A `LIMIT` over several partitions would depend on all their moments.
-const QUERIES: [&str; 16] = [
+const QUERIES: [&str; 19] = [
     "SELECT * FROM t WHERE k = 1",
     "SELECT * FROM t WHERE k = 1 LIMIT 3",
     "SELECT * FROM t WHERE k IN (0, 1, 2) AND c IN (0, 2, 3, 5) ORDER BY c DESC",
@@ -17,6 +17,9 @@ const QUERIES: [&str; 16] = [
     "SELECT * FROM t WHERE v = 1",
     "SELECT * FROM t WHERE k = 1 AND v = 1 LIMIT 2",
     "SELECT * FROM t WHERE k = 1 AND v = 1 AND w = 1",
+    "SELECT * FROM t WHERE v = 1 AND w = 1",
+    "SELECT * FROM t WHERE v = 1 AND w = 1 AND c > 2 ALLOW FILTERING",
+    "SELECT * FROM t WHERE k = 1 AND c < 4 AND v = 1 AND w = 1",
     "SELECT * FROM m WHERE k = 1",
     "SELECT * FROM m WHERE k = 1 AND v > 0 LIMIT 2",
     "SELECT * FROM m",
@@ -32,6 +35,28 @@ fn change(k: i32) -> impl Strategy<Value = String> {
 
 fn of_partition(rows: &[Row], k: i32) -> Vec<&Row> {
     rows.iter().filter(|row| row[0].as_deref() == Some(&k.to_be_bytes())).collect()
+}
+
+#[test]
+fn a_row_that_moves_between_the_searches_of_two_indexes_is_found() {
+    let queries = ["", " AND c > 1 ALLOW FILTERING", " AND k = 1", " AND k = 1 AND c > 1"];
+    for (rest, pace) in queries.into_iter().flat_map(|rest| (0..16).map(move |pace| (rest, pace))) {
+        let mut store = Store::new(&[
+            "CREATE TABLE t (k int, c int, v int, w int, PRIMARY KEY (k, c))",
+            "CREATE INDEX i ON t (v) USING 'sai'",
+            "CREATE INDEX j ON t (w) USING 'sai'",
+        ]);
+        store.takes_short_pages = false;
+        store.write("INSERT INTO t (k, c, v, w) VALUES (1, 0, 1, 0)");
+        store.write("INSERT INTO t (k, c, v, w) VALUES (1, 1, 0, 1)");
+        for c in 2..6 {
+            store.write(&format!("DELETE FROM t WHERE k = 1 AND c > 1 AND c < {c}"));
+            store.write(&format!("INSERT INTO t (k, c, v, w) VALUES (1, {c}, 1, 1)"));
+            store.keep_moment();
+        }
+        store.pace = Vec::from_iter((0..4).map(|bit| pace >> bit & 1 == 1));
+        assert_eq!(store.select(&format!("SELECT c FROM t WHERE v = 1 AND w = 1{rest}")).len(), 1, "{rest}, {pace}");
+    }
 }
 
 proptest! {
