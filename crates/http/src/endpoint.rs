@@ -137,6 +137,7 @@ impl Endpoint {
                 let address = request.peer_addr().map_or(Ipv4Addr::UNSPECIFIED.into(), |address| address.ip());
                 let (caller, receipt) = (record.caller.get(), &record.receipt);
                 let request = Request { method, path, address, query, head, payload, share, caller, need, receipt };
+                let _memory = (!is_spared).then(|| share.memory().count_request(limits::OPEN_REQUEST_BYTES));
                 if let DataUse::Of(access, tables) = DataUse::of(&route, method, head.preconditions.is_some()) {
                     request.record(front, access, &[tables])?;
                 }
