@@ -13,6 +13,7 @@ from random import Random
 
 import forms
 import scripts
+import ties
 import writers
 from indexes import await_build
 from intended import BY_INDEX, LINES, intended
@@ -29,7 +30,7 @@ TABLES_AT_ONCE = 8
 TABLES_PER_KEYSPACE = 32
 # Tables of the fixed forms that have an SAI, each with its copy without indexes.
 TWINS = {"sai": "plain", "ranged": "ranged_twin"}
-FAMILIES = list(dict.fromkeys([*TOPICS, *FIXED, *scripts.NAMES, "writers"]))
+FAMILIES = list(dict.fromkeys([*TOPICS, *FIXED, *scripts.NAMES, "ties", "writers"]))
 KEYSPACE = "CREATE KEYSPACE differential WITH replication = {'class': 'SimpleStrategy', 'replication_factor': %d}"
 
 
@@ -119,6 +120,8 @@ def run_forms(addresses, families):
 
     def run_family(name):
         renew_keyspace(addresses)
+        if name == "ties":
+            return ties.run(*addresses)
         if name == "writers":
             return writers.run(*addresses)
         if name == "plain":

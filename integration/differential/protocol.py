@@ -51,6 +51,7 @@ class Answer:
     rows: list = field(default_factory=list)
     pages: list = field(default_factory=list, compare=False)  # the number of rows in each
     ends_full: bool = False  # the last page is full, and yet has no paging state
+    has_short_page: bool = False  # a page with a paging state has fewer rows than were asked for
 
 
 @dataclass(frozen=True)
@@ -282,6 +283,7 @@ class Connection:
             if not state:
                 answer.ends_full = answer.pages[-1:] == [page_rows]
                 return
+            answer.has_short_page |= answer.pages[-1] < (page_rows or 0)
         raise AssertionError("the pages do not end")
 
     def result(self, answer, reader, known=None):

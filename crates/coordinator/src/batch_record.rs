@@ -1,7 +1,10 @@
 //! The batch log's record of a batch: its bytes, and the mutations that a backup or a restore makes of it.
 #![doc = include_str!("../../../docs/format/batch-record.md")]
 
-use crate::{CellChange, RowAction, RowChange, write::rows};
+use crate::{
+    CellChange, RowAction, RowChange,
+    write::{rows, ties::Ties},
+};
 use bytes::{Buf, BufMut, Bytes};
 use kula_lattice::{CellId, Mutation, Partition, Slice};
 use kula_schema::Table;
@@ -64,11 +67,13 @@ impl Record {
 
 impl RecordedWrite {
     /// This part of a batch of that `date`, in the present epoch of `table`. Its id is the lowest, so beside the mutation that
-    /// the batch's coordinator made, it changes nothing.
+    /// the batch's coordinator made at cluster format 8, it changes nothing.
     pub fn into_mutation(self, date: Timestamp, table: &Table, token: Token) -> Mutation {
         let epoch = table.seal_at(token).epoch().max(1);
         let mid = Dot::new(Actor(0), epoch, 1).unwrap_or_else(|error| unreachable!("a seal has this epoch: {error}"));
-        let delta = rows::delta(self.changes, None, rows::Defaults { date, expires: None, wall: date, mid });
+        let ties = Ties::ByValue { except: Some(date) };
+        let delta =
+            rows::delta(self.changes, None, rows::Defaults { date, expires: None, wall: date, mid, ties, table });
         Mutation { table: table.id, token, key: self.key, mid, previous: 0, delta }
     }
 }

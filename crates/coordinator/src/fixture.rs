@@ -26,10 +26,11 @@ use kula_types::{
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+    sync::{Arc, LazyLock},
     time::Duration,
 };
 
+pub(crate) static UNNAMED: LazyLock<Table> = LazyLock::new(|| Table::unnamed(TableId([1; 16]), TableKind::Lww));
 pub(crate) const WALL_START: i64 = 1_000_000;
 /// Deadline of a request that names none.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(5);
@@ -167,6 +168,7 @@ pub(crate) fn put(table: &str, key: &str, value: &str) -> KeyWrite {
         ttl: None,
         op_id: None,
         epoch: None,
+        batch_timestamp: None,
         read_under: None,
         wants_reports: true,
         consistency: Consistency::Quorum,

@@ -13,6 +13,8 @@ mod answer_cost;
 pub mod batch_record;
 mod cancellation;
 mod config;
+#[cfg(test)]
+mod equal_timestamps;
 mod error;
 mod events;
 #[cfg(test)]

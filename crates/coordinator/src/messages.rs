@@ -29,6 +29,8 @@ pub struct KeyWrite {
     /// The epoch of the mutation, if the caller has fixed it; None for the key's. Such a write never gets a later one.
     /// Below the fence it fails, once this node knows that fence.
     pub epoch: Option<u32>,
+    /// The timestamp that a logged batch has taken from the cluster for its changes. It does not count as a client's in a tie.
+    pub batch_timestamp: Option<Timestamp>,
     /// The ring's version from before the delta's state was read, if the delta has state.
     pub read_under: Option<u64>,
     /// Whether the answer needs its `replicas`. An error always has them.
@@ -59,6 +61,7 @@ impl KeyWrite {
             ttl: None,
             op_id: None,
             epoch: None,
+            batch_timestamp: None,
             read_under: None,
             wants_reports: true,
             consistency,

@@ -22,8 +22,10 @@ list! {
         DeadDotsForgotten,
         /// Cell: siblings with equal bodies count as one.
         TwinByValue,
-        /// R7: for equal timestamps the larger body wins in each cell, so two rows mix.
+        /// R7: for equal timestamps of the cluster the larger body wins in each cell, so two rows mix.
         EqualTimestampsPerCell,
+        /// Cell: of two values to which clients gave one timestamp, that with the higher id wins.
+        ClientsTieById,
         /// Cell: a slice lacks the floor of its partition.
         ClipLosesFloor,
         /// Cell: the later of two range floors wins instead of the higher one.
@@ -203,6 +205,8 @@ list! {
         SlicesNotReversed,
         /// A scan whose page ends within a partition is continued after that partition.
         ScanSkipsRestOfPartition,
+        /// A scan at `ALL` that goes on within a partition does not repair it.
+        ScanRepairsFirstPage,
         /// A scan passes over a partition that is too wide for an owner's page.
         ScanSkipsWidePartition,
         /// A search of an index leaves out one SSTable.

@@ -79,7 +79,7 @@ pub fn present(
     }
 }
 
-/// The value of an LWW table. Value and content type come from one mutation, so they have the same key.
+/// The value of an LWW table. A put writes its value and its content type, and wins or loses with both.
 fn present_row(partition: &Partition, table: &Table, now: Timestamp) -> Result<Presented, PresentError> {
     let view = partition.view(now, None);
     let row = view.rows.iter().find(|(clustering, _)| *clustering == ClusteringKey::default()).map(|(_, row)| row);

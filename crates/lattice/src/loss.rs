@@ -62,23 +62,39 @@ impl Partition {
         let marker = held.and_then(|row| row.marker.as_ref());
         let latest = floor.max(marker.map(|marker| marker.key));
         let is_equal = || held.zip(new).is_some_and(|(held, (_, new))| has_equal_values(held, new));
+        if let Some((held, (_, new))) = held.zip(new).filter(|_| latest.is_some_and(|it| it.ties_with(written))) {
+            return lost_in_tie(held, new, basis).map(Finding::Lost);
+        }
         if let Some(winner) = latest.filter(|latest| *latest >= written) {
             // The same mutation may arrive twice.
             let is_lost = winner > written && !(Some(winner) > floor && is_equal());
             return is_lost.then_some(Finding::Lost(LostWrite { lost: written, winner, kind: LossKind::Outranked }));
         }
         let kind = match basis {
-            Basis::Version(read) if Some(read) > latest => return Some(Finding::Read(read)),
+            Basis::Version(read) if latest.is_none_or(|latest| read.beats(latest)) => return Some(Finding::Read(read)),
             Basis::Version(_) => LossKind::Overwritten,
             Basis::Nothing if delta.floor.is_some() => return None,
             Basis::Nothing => LossKind::Blind,
         };
         let lost = marker.filter(|marker| marker.shown(written.ts(), floor))?.key;
-        if basis == Basis::Version(lost) || (delta.floor.is_none() && is_equal()) {
+        // After a tie, the marker can be of another write than the value that the client has read.
+        let was_read = matches!(basis, Basis::Version(read) if read == lost || read.ties_with(lost));
+        if was_read || (delta.floor.is_none() && is_equal()) {
             return None;
         }
         Some(Finding::Lost(LostWrite { lost, winner: written, kind }))
     }
+}
+
+/// The write that loses the first cell in which two rows with one client timestamp differ.
+fn lost_in_tie(held: &Row, new: &Row, basis: Basis) -> Option<LostWrite> {
+    let mut values = new.cells.iter().filter_map(|(id, new)| held.cells.get(id)?.lww.as_ref().zip(new.lww.as_ref()));
+    let (held, new) = values.find(|(held, new)| held.body != new.body)?;
+    if held.compare(new).is_gt() {
+        return Some(LostWrite { lost: new.key, winner: held.key, kind: LossKind::Outranked });
+    }
+    let kind = if basis == Basis::Nothing { LossKind::Blind } else { LossKind::Overwritten };
+    held.shown(new.key.ts(), None).then_some(LostWrite { lost: held.key, winner: new.key, kind })
 }
 
 fn has_equal_values(held: &Row, new: &Row) -> bool {
@@ -136,6 +152,22 @@ mod tests {
         assert_eq!(finds(&delete(9), Basis::Version(version(4))), lost(version(5), deleted, LossKind::Overwritten));
         assert_eq!(put(5, "held", Some(8)).finding(&new, Basis::Nothing), None, "it had expired");
         assert_eq!(Partition::default().finding(&new, Basis::Nothing), None);
+    }
+
+    #[test]
+    fn of_two_writes_with_one_client_timestamp_that_with_the_lesser_value_is_lost() {
+        let key = |seq| Key::of_client(at(5), Dot::new(Actor(1), 0, seq).unwrap(), None);
+        let write = |seq, value: &'static str| {
+            let row = Row::of_cell(CellId::simple(ColumnId(1)), Cell::put(key(seq), None, value.into()));
+            let marker = Cell::put(key(seq), None, Bytes::new()).lww;
+            Partition::of_row(ClusteringKey::default(), Row { marker, ..row })
+        };
+        let (mut nine, one) = (write(1, "9"), write(2, "1"));
+        assert_eq!(nine.finding(&one, Basis::Nothing), lost(key(2), key(1), LossKind::Outranked));
+        assert_eq!(one.finding(&nine, Basis::Nothing), lost(key(2), key(1), LossKind::Blind));
+        assert_eq!(nine.finding(&write(3, "9"), Basis::Nothing), None, "a retry");
+        nine.join(one);
+        assert_eq!(nine.finding(&put(9, "new", None), Basis::Version(key(1))), None, "the winner was read");
     }
 
     #[test]

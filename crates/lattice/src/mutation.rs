@@ -25,9 +25,10 @@ impl Mutation {
         let old = self.mid;
         let redated = |key: Key| {
             let date = if key.ts() == old_date { date } else { key.ts() };
-            match key.parts() {
+            match key.dot() {
                 _ if key >= Key::delete_at(key.ts()) => Key::delete_in(date, mid.epoch()),
-                (_, Some((_, _, seq))) if seq == old.seq() => Key::of(date, mid),
+                _ if key == Key::below_writes(key.ts(), key.epoch()) => Key::below_writes(date, mid.epoch()),
+                Some(dot) if dot.seq() == old.seq() => key.moved_to(date, mid),
                 // The floor goes just below the write's own key, so that a replacement of a collection keeps its new
                 // elements.
                 _ => Key::before(date, mid),

@@ -103,11 +103,13 @@ impl Partition {
     }
 
     /// Whether a cell has everything that a context of it names, or what replaced it. Then this state shows no less than
-    /// the answer from which the context comes.
+    /// the answer from which the context comes. A context has no value, so it is not known to be covered by another write of a tie.
     pub fn covers(&self, clustering: &ClusteringKey, id: &CellId, context: &Context) -> bool {
         let seen = self.cell(clustering, id).and_then(|cell| cell.dots.as_ref()).map(|dots| &dots.seen);
         let is_seen = |(dot, prev): &(Dot, u64)| seen.is_some_and(|seen| seen.covers(*dot, *prev));
-        context.dots.iter().all(is_seen) && context.lww <= self.latest_key(clustering, id)
+        let latest = self.latest_key(clustering, id);
+        let is_reached = |key: Key| latest.is_some_and(|latest| latest == key || latest.beats(key));
+        context.dots.iter().all(is_seen) && context.lww.is_none_or(is_reached)
     }
 
     /// Restricts the partition to a slice: its rows and range floors. The static row and the partition's floor always

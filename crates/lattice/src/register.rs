@@ -99,6 +99,7 @@ pub(crate) fn compare_expiry(left: Option<Timestamp>, right: Option<Timestamp>) 
 ///
 /// The join is the maximum by (key, expiry with None highest, stub > full, bytes). The expiry is compared before the
 /// body. So the winner does not depend on which replica has already dropped the bytes of an expired value.
+/// If clients gave two writes one timestamp, their contents are compared first, as in Cassandra.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Lww {
     pub key: Key,
@@ -112,10 +113,29 @@ impl Lww {
         if planted(Mutant::EqualTimestampsPerCell) && self.key.ts() == other.key.ts() {
             return self.body.cmp(&other.body);
         }
-        self.key
-            .cmp(&other.key)
+        let mut is_tie = self.key.ties_with(other.key);
+        if planted(Mutant::ClientsTieById) {
+            is_tie = false;
+        }
+        let by_content = if is_tie { self.content().cmp(&other.content()) } else { Ordering::Equal };
+        by_content
+            .then_with(|| self.key.cmp(&other.key))
             .then_with(|| compare_expiry(self.exp, other.exp))
             .then_with(|| self.body.cmp(&other.body))
+    }
+
+    /// The order of a tie. A value with a TTL wins against one without, and expiry times count in whole seconds (`Cells.reconcile`
+    /// in Cassandra). A stub thus ties only with values that have expired too.
+    fn content(&self) -> (Option<i64>, u64, &Body) {
+        (self.exp.map(|exp| exp.micros().div_euclid(1_000_000)), self.key.rank(), &self.body)
+    }
+
+    /// Whether this is another write than `held`, and wins against it. Which of two expired values of a tie is left depends on
+    /// when their bytes were dropped, so neither replaces the other.
+    pub(crate) fn replaces(&self, held: &Lww) -> bool {
+        let have_expired =
+            self.key.ties_with(held.key) && self.body == Body::STUB && self.content().0 == held.content().0;
+        self.key != held.key && self.compare(held).is_gt() && !have_expired
     }
 }
 

@@ -7,7 +7,7 @@ use crate::{
     Body, Cell, Context, Dots, Lww, Partition, Row, RowPart, Seen, compact::is_stub_time, entry::EntryCell,
     tally::is_retry,
 };
-use kula_types::{Actor, Dot, Horizon, Key, Timestamp};
+use kula_types::{Dot, Horizon, Key, Timestamp};
 
 fn is_below(key: Key, horizon: Horizon) -> bool {
     key.is_below(horizon)
@@ -183,7 +183,7 @@ impl Row {
 
     fn tombstones_for_stale(&self, whole: &Row, sealed: Horizon) -> Row {
         let marker = stale_key(self.marker.as_ref(), whole.marker.as_ref(), sealed);
-        let mut delta = Row { marker: marker.and_then(Lww::expired_above), ..Row::default() };
+        let mut delta = Row { marker: marker.map(Lww::expired_above), ..Row::default() };
         let none = Cell::default();
         for (id, cell) in self.cells.iter() {
             delta.cells.insert(id.clone(), cell.tombstones_for_stale(whole.cells.get(id).unwrap_or(&none), sealed));
@@ -262,7 +262,8 @@ impl Cell {
                 dead.seen.insert(*dot, live.prev);
             }
         }
-        Cell { floor: stale_key(self.lww.as_ref(), whole.lww.as_ref(), sealed), dots: Some(Box::new(dead)), lww: None }
+        let floor = stale_key(self.lww.as_ref(), whole.lww.as_ref(), sealed).map(floor_over);
+        Cell { floor, dots: Some(Box::new(dead)), lww: None }
     }
 }
 
@@ -281,13 +282,17 @@ impl Lww {
 
     /// An expired value that wins against the value with `key`, at the same date. A row's marker has no floor of its own, and
     /// the row's floor would hide older cells too.
-    fn expired_above(key: Key) -> Option<Lww> {
-        let highest = Dot::new(Actor(u64::MAX), key.epoch(), Dot::SEQ_MAX).ok()?;
-        Some(Lww { key: Key::of(key.ts(), highest), exp: Some(Timestamp::MIN), body: Body::STUB })
+    fn expired_above(key: Key) -> Lww {
+        Lww { key: key.above_writes(), exp: Some(Timestamp::MIN), body: Body::STUB }
     }
 }
 
 /// The key of `own`, if it is below the seal and a join with `whole` would not replace it.
 fn stale_key(own: Option<&Lww>, whole: Option<&Lww>, sealed: Horizon) -> Option<Key> {
-    own.map(|own| own.key).filter(|key| is_below(*key, sealed) && Some(*key) > whole.map(|whole| whole.key))
+    own.filter(|own| is_below(own.key, sealed) && whole.is_none_or(|whole| own.replaces(whole))).map(|own| own.key)
+}
+
+/// The lowest floor that hides a value with this key. No floor may lie between the keys of a tie.
+fn floor_over(key: Key) -> Key {
+    if key.is_of_client() { Key::delete_in(key.ts(), key.epoch()) } else { key }
 }

@@ -28,6 +28,16 @@ impl Ring {
         self.format >= 8
     }
 
+    /// Whether replicas know the keys by which the values decide between writes with one client timestamp.
+    pub fn decides_ties_by_value(&self) -> bool {
+        self.format >= 8
+    }
+
+    /// Whether members read cursors that tell if a dropped column can end a row of their consumer.
+    pub fn has_cursors_of_version_3(&self) -> bool {
+        self.format >= 8
+    }
+
     /// Whether the built-in keyspace is sloppy only if an operator has chosen that.
     pub fn has_strict_default(&self) -> bool {
         self.format >= 8

@@ -272,9 +272,14 @@ impl Table {
             || self.dropped_scale_columns().any(|id| id == column)
     }
 
+    #[doc(hidden)]
+    pub fn dropped_column_count(&self) -> u64 {
+        self.dropped_columns.len() as u64 + u64::from(self.forgotten.columns)
+    }
+
     /// A number that rises with each column that is added or dropped.
     pub fn columns_revision(&self) -> u64 {
-        (self.columns.len() + 2 * self.dropped_columns.len()) as u64 + 2 * u64::from(self.forgotten.columns)
+        self.columns.len() as u64 + 2 * self.dropped_column_count()
     }
 
     /// A table that is defined by its kind alone: (key, value), and in an LWW table the content type too.

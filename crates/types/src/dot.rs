@@ -105,6 +105,9 @@ impl fmt::Debug for Dot {
 ///
 /// Two kinds of keys are not dots: `delete_at` is above every dot at its timestamp, so that a delete wins a tie, and
 /// `before` is just below a dot, so that a replacement of a collection does not delete itself.
+///
+/// The keys `of_client` lie together, above all other writes of their timestamp. No floor lies between them, because the values
+/// and not the keys decide which of them wins (`ties_with`).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key {
     ts: Timestamp,
@@ -113,7 +116,7 @@ pub struct Key {
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 enum Mid {
-    /// (actor, epoch, seq) where seq may be 0: the place before an actor's first dot.
+    /// (actor, epoch, seq) where seq may be 0: the place before an actor's first dot. The bits above the 40 of seq hold the rank.
     At(Actor, u32, u64),
     /// A delete, with its epoch.
     Max(u32),
@@ -122,11 +125,15 @@ enum Mid {
 /// Actor under which codecs store a delete that has an epoch, with the sequence 0.
 const DELETER: Actor = Actor(u64::MAX);
 
+const RANK_SHIFT: u32 = Dot::SEQ_MAX.count_ones();
+/// The rank of `Key::above_writes`. All ranks between 0 and this one belong to clients' timestamps.
+const RANK_MAX: u64 = (1 << 23) - 1;
+
 impl Mid {
-    fn order(self) -> (bool, u64, u64, u32) {
+    fn order(self) -> (u64, u64, u64, u32) {
         match self {
-            Mid::At(actor, epoch, seq) => (false, actor.0, seq, epoch),
-            Mid::Max(epoch) => (true, 0, 0, epoch),
+            Mid::At(actor, epoch, seq) => (seq >> RANK_SHIFT, actor.0, seq, epoch),
+            Mid::Max(epoch) => (u64::MAX, 0, 0, epoch),
         }
     }
 }
@@ -147,6 +154,65 @@ impl Key {
     /// A write's own key.
     pub const fn of(ts: Timestamp, dot: Dot) -> Self {
         Key { ts, mid: Mid::At(dot.actor, dot.epoch, dot.seq) }
+    }
+
+    /// The key of a value whose timestamp a client gave (cluster format 8). `content_type` is the hash of a content type that
+    /// is written with it. The hash is compared before the value, so a value and its content type win or lose together.
+    #[doc(hidden)]
+    pub const fn of_client(ts: Timestamp, dot: Dot, content_type: Option<u64>) -> Self {
+        let rank = if let Some(hash) = content_type { 2 + hash % (RANK_MAX - 2) } else { 1 };
+        Key::of(ts, dot).ranked(rank)
+    }
+
+    /// A key of the same timestamp and epoch that wins against this one and all that tie with it, and is no delete.
+    #[doc(hidden)]
+    pub const fn above_writes(self) -> Self {
+        let rank = if self.is_of_client() { RANK_MAX } else { self.rank() };
+        Key { ts: self.ts, mid: Mid::At(Actor(u64::MAX), self.epoch(), Dot::SEQ_MAX) }.ranked(rank)
+    }
+
+    /// A floor that hides the writes before `ts`, and none with that timestamp.
+    #[doc(hidden)]
+    pub const fn below_writes(ts: Timestamp, epoch: u32) -> Self {
+        Key { ts, mid: Mid::At(Actor(0), epoch, 0) }
+    }
+
+    /// The key of the same value in a mutation with another timestamp and id.
+    #[doc(hidden)]
+    pub const fn moved_to(self, ts: Timestamp, dot: Dot) -> Self {
+        Key::of(ts, dot).ranked(self.rank())
+    }
+
+    const fn ranked(mut self, rank: u64) -> Self {
+        if let Mid::At(_, _, seq) = &mut self.mid {
+            *seq |= rank << RANK_SHIFT;
+        }
+        self
+    }
+
+    /// 0 unless a client gave the timestamp.
+    #[doc(hidden)]
+    pub const fn rank(self) -> u64 {
+        if let Mid::At(_, _, seq) = self.mid { seq >> RANK_SHIFT } else { 0 }
+    }
+
+    #[doc(hidden)]
+    pub const fn is_of_client(self) -> bool {
+        matches!(self.rank(), 1..RANK_MAX)
+    }
+
+    /// Whether clients gave both writes the same timestamp, so that only their values tell which one wins.
+    #[doc(hidden)]
+    #[inline]
+    pub fn ties_with(self, other: Key) -> bool {
+        self.ts == other.ts && self.is_of_client() && other.is_of_client()
+    }
+
+    /// Whether a value with this key wins against every value with the other.
+    #[doc(hidden)]
+    #[inline]
+    pub fn beats(self, other: Key) -> bool {
+        self > other && !self.ties_with(other)
     }
 
     /// (t, MAX_MID): a delete at t, above every write at t.
@@ -183,10 +249,11 @@ impl Key {
     /// The id of the mutation that has this key; None for a key that is not a dot.
     pub fn dot(self) -> Option<Dot> {
         let (actor, epoch, seq) = self.parts().1?;
-        Dot::new(actor, epoch, seq).ok()
+        Dot::new(actor, epoch, seq & Dot::SEQ_MAX).ok()
     }
 
-    /// The parts for a codec. `None` stands for `MAX_MID`, and a seq of 0 sorts before an actor's first dot.
+    /// The parts for a codec. `None` stands for `MAX_MID`, and a seq of 0 sorts before an actor's first dot. The seq
+    /// includes the rank.
     pub const fn parts(self) -> (Timestamp, Option<(Actor, u32, u64)>) {
         match self.mid {
             Mid::At(actor, epoch, seq) => (self.ts, Some((actor, epoch, seq))),
@@ -199,7 +266,9 @@ impl Key {
     pub const fn from_parts(ts: Timestamp, mid: Option<(Actor, u32, u64)>) -> Result<Self, DotError> {
         match mid {
             None => Ok(Key::delete_at(ts)),
-            Some((_, _, seq)) if seq > Dot::SEQ_MAX => Err(DotError::Seq { seq }),
+            Some((_, _, seq)) if seq > Dot::SEQ_MAX && (seq >> RANK_SHIFT > RANK_MAX || seq & Dot::SEQ_MAX == 0) => {
+                Err(DotError::Seq { seq })
+            }
             Some((_, epoch, _)) if epoch > Dot::EPOCH_MAX => Err(DotError::Epoch { epoch }),
             Some((DELETER, epoch @ 1.., 0)) => Ok(Key::delete_in(ts, epoch)),
             Some((actor, epoch, seq)) => Ok(Key { ts, mid: Mid::At(actor, epoch, seq) }),
@@ -210,6 +279,9 @@ impl Key {
 impl fmt::Debug for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.mid {
+            Mid::At(actor, epoch, seq) if self.rank() > 0 => {
+                write!(f, "{:?}@{actor:?}:{}e{epoch} rank {}", self.ts, seq & Dot::SEQ_MAX, self.rank())
+            }
             Mid::At(actor, 0, seq) => write!(f, "{:?}@{actor:?}:{seq}", self.ts),
             Mid::At(actor, epoch, seq) => write!(f, "{:?}@{actor:?}:{seq}e{epoch}", self.ts),
             Mid::Max(0) => write!(f, "{:?}@max", self.ts),
@@ -251,6 +323,22 @@ mod tests {
         assert_eq!(write.dot(), Some(dot(u64::MAX, Dot::SEQ_MAX)));
         assert_eq!((Key::delete_at(ts).dot(), Key::before(ts, dot(7, 1)).dot()), (None, None));
         assert!(Dot::new(Actor(1), 0, 0).is_err() && Dot::new(Actor(1), 1 << 24, 1).is_err());
+    }
+
+    #[test]
+    fn the_keys_of_clients_lie_between_the_other_writes_and_the_deletes_of_their_timestamp() {
+        let ts = Timestamp::from_micros(10).unwrap();
+        let [first, last] = [(0, 1), (u64::MAX, Dot::SEQ_MAX)].map(|(by, seq)| Dot::new(Actor(by), 3, seq).unwrap());
+        let (plain, typed) = (Key::of_client(ts, first, None), Key::of_client(ts, last, Some(RANK_MAX - 3)));
+        let keys = [Key::of(ts, last), plain, typed, plain.above_writes(), Key::delete_at(ts)];
+        assert!(keys.is_sorted_by(|one, other| one < other), "{keys:?}");
+        assert_eq!(keys.map(|key| key.ties_with(plain)), [false, true, true, false, false]);
+        assert_eq!(keys.map(|key| key.beats(plain)), [false, false, false, true, true]);
+        assert_eq!(keys.map(|key| Key::from_parts(ts, key.parts().1)), keys.map(Ok));
+        assert_eq!((typed.dot(), typed.moved_to(ts, first).rank()), (Some(last), typed.rank()));
+        for seq in [1 << RANK_SHIFT, 1 << 63 | 1] {
+            assert_eq!(Key::from_parts(ts, Some((Actor(1), 0, seq))), Err(DotError::Seq { seq }));
+        }
     }
 
     #[test]

@@ -45,6 +45,7 @@ mod cluster_sloppy;
 mod cluster_sstables;
 mod cluster_stranded;
 mod cluster_sweep;
+mod cluster_ties;
 mod cluster_timestamps;
 mod cluster_types;
 mod cluster_wide;

@@ -25,7 +25,7 @@ use crate::{
     nearest::Distance,
     plan::{ByOwner, Owner, Plan},
     report::ReplicaOutcome,
-    siblings::{ShownSiblings, covers, shown_siblings},
+    siblings::{ShownSiblings, context_of_register, covers, shown_siblings},
     speed::Order,
     turn::{Pending, Request, Turn},
 };
@@ -288,6 +288,13 @@ impl Reading {
         }
         let mut known = known.above(self.complete_below(turn));
         known.lww.take_if(|key| Some(key.ts()) <= self.plan.table.emptied_at());
+        // Only the write that a context names tells whether it wins a tie, so every replica within reach is asked for it.
+        if self.plan.owners.iter().all(|owner| !owner.is_free() && !owner.is_waiting())
+            && (2 * self.answered() > self.plan.rf || self.plan.meets_itself())
+        {
+            let held = context_of_register(&joined, &self.plan.table).lww;
+            known.lww.take_if(|key| held.is_some_and(|held| held.ties_with(*key)));
+        }
         covers(&joined, &self.plan.table, &known)
     }
 

@@ -46,6 +46,7 @@ use crate::{
 };
 use candidates::Candidates;
 use cover::{Ask, Cover, Open, Standing};
+use kula_fault::{Mutant, planted};
 use kula_placement::ReadRepair;
 use kula_replica::{Fence, ReplicaOp, Response, SearchSpan};
 use kula_schema::Table;
@@ -179,6 +180,9 @@ impl Scanning {
         }
         let mut scanning = Scanning::new(listing, (table, reached, through), consistency, times, turn.view);
         (scanning.is_of_own_copy, scanning.cancellation) = (is_of_own_copy, cancellation);
+        if planted(Mutant::ScanRepairsFirstPage) && within.is_some() {
+            scanning.repairs = false;
+        }
         match (check_read(consistency), within) {
             (Err(error), _) => scanning.fail(turn, error),
             (Ok(()), Some((key, from))) => scanning.read_apart(turn, key, Some(from)),

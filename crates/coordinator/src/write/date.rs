@@ -1,6 +1,6 @@
 //! The timestamp and id of a write: the bounds on a client's timestamp, and the choice of the cluster's.
 
-use super::delta::Intent;
+use super::{delta::Intent, rows::Defaults, ties::Ties};
 use crate::{
     error::CoordinatorError,
     events::View,
@@ -22,6 +22,7 @@ pub(super) struct Stamp {
     pub timestamp: Timestamp,
     pub expires: Option<Timestamp>,
     pub minted: Minted,
+    pub ties: Ties,
 }
 
 impl Stamp {
@@ -33,12 +34,19 @@ impl Stamp {
         let timestamp = exceeding(timestamp, seen.map(Key::ts))?;
         let minted = mint(turn, plan, intent.epoch);
         let expires = intent.ttl.map(|ttl| turn.view.wall.saturating_add(ttl));
-        Ok(Stamp { timestamp, expires, minted })
+        let except = if intent.timestamp.is_some() { intent.batch_timestamp } else { Some(timestamp) };
+        let ties = if turn.view.ring.decides_ties_by_value() { Ties::ByValue { except } } else { Ties::ById };
+        Ok(Stamp { timestamp, expires, minted, ties })
     }
 
     /// The stamp of an earlier attempt. The id before it in the ring partition is unknown, so the highest possible one is used.
     pub fn of_earlier(timestamp: Timestamp, mid: Dot, expires: Option<Timestamp>, key_previous: u64) -> Stamp {
-        Stamp { timestamp, expires, minted: Minted { mid, previous: mid.seq() - 1, key_previous } }
+        Stamp { timestamp, expires, minted: Minted { mid, previous: mid.seq() - 1, key_previous }, ties: Ties::ById }
+    }
+
+    /// `wall` is the cluster's time.
+    pub const fn defaults(self, table: &Table, wall: Timestamp) -> Defaults<'_> {
+        Defaults { date: self.timestamp, expires: self.expires, wall, mid: self.minted.mid, ties: self.ties, table }
     }
 
     pub const fn key(self) -> Key {

@@ -1,9 +1,6 @@
 //! Turns a requested change into a delta of a partition (`docs/mechanism/cell.md`, "Mutations").
 
-use super::{
-    date::Stamp,
-    rows::{self, Defaults},
-};
+use super::{date::Stamp, rows};
 use crate::{
     messages::{Change, DeltaKind},
     row_change::{RowAction, RowChange},
@@ -27,6 +24,7 @@ pub(super) struct Intent {
     pub op_id: Option<OpId>,
     /// As in `KeyWrite`.
     pub epoch: Option<u32>,
+    pub batch_timestamp: Option<Timestamp>,
     pub read_under: Option<u64>,
     /// The clock's timestamp from before the search in a bucket. A delayed attempt thus lies below what followed its retry.
     pub searched_at: Option<Timestamp>,
@@ -48,6 +46,7 @@ impl Intent {
             ttl,
             op_id,
             epoch: None,
+            batch_timestamp: None,
             read_under: None,
             searched_at: None,
             above: None,
@@ -128,12 +127,12 @@ pub(super) fn of(
     stamp: Stamp,
     wall: Timestamp,
 ) -> Partition {
-    let Stamp { timestamp: stamp, expires, minted } = stamp;
+    let (defaults, Stamp { timestamp: stamp, expires, minted, .. }) = (stamp.defaults(table, wall), stamp);
     let empty = Context::default();
     let context = context.unwrap_or(&empty);
     let cell = |cell| Partition::of_cell(ClusteringKey::default(), causal_cell(table), cell);
     match change {
-        Change::Rows(changes) => rows::delta(changes, op_id, Defaults { date: stamp, expires, wall, mid: minted.mid }),
+        Change::Rows(changes) => rows::delta(changes, op_id, defaults),
         Change::Delta(delta) => delta.partition,
         Change::PutSibling { body } => {
             let sibling = NewSibling { hlc: stamp, op_id, exp: expires, body };

@@ -19,7 +19,7 @@ const VALUE_BYTES: usize = 21;
 const FLOOR_BYTES: usize = 56;
 
 /// The bytes of `empty` with the changes as its delta; None if they need `rows::delta`.
-pub(super) fn mutation(empty: &Mutation, changes: &[RowChange], defaults: &Defaults) -> Option<Bytes> {
+pub(super) fn mutation(empty: &Mutation, changes: &[RowChange], defaults: &Defaults<'_>) -> Option<Bytes> {
     let (mut rows, mut bytes) = (SmallVec::<[_; 32]>::with_capacity(changes.len()), 0);
     for change in changes {
         let (clustering, cells) = match &change.action {
@@ -43,7 +43,7 @@ pub(super) fn mutation(empty: &Mutation, changes: &[RowChange], defaults: &Defau
     let mut cells = SmallVec::<[(&CellId, Option<&Bytes>); 32]>::new();
     let mut collections = SmallVec::<[(ColumnId, Key); 4]>::new();
     for &(clustering, changed, change) in &rows {
-        let ChangeKeys { own, delete, replace, expires } = defaults.keys_of(change);
+        let ChangeKeys { values, delete, expires } = defaults.keys_of(change);
         cells.clear();
         collections.clear();
         for cell in changed {
@@ -51,21 +51,21 @@ pub(super) fn mutation(empty: &Mutation, changes: &[RowChange], defaults: &Defau
                 CellChange::Put { id, value } => cells.push((id, Some(value))),
                 CellChange::Delete { id } => cells.push((id, None)),
                 CellChange::DeleteElements { column } => collections.push((*column, delete)),
-                CellChange::ReplaceElements { column } => collections.push((*column, replace)),
+                CellChange::ReplaceElements { column } => collections.push((*column, values.floor_of(*column))),
             }
         }
         sort_distinct(&mut cells, |cell| cell.0)?;
         sort_distinct(&mut collections, |collection| collection.0)?;
-        let value = |body| ValueRef { key: own, exp: expires, body: Some(body) };
+        let value = |key, body| ValueRef { key, exp: expires, body: Some(body) };
         let head = RowHead {
             floor: change.action.is_delete().then_some(delete),
-            marker: matches!(change.action, RowAction::Insert { .. }).then(|| value(&[][..])),
+            marker: matches!(change.action, RowAction::Insert { .. }).then(|| value(values.usual, &[][..])),
             collections: &collections,
         };
         let cells = cells.iter().map(|&(id, body)| CellRef {
             column: id.column,
             path: &id.path,
-            value: body.map(|body| value(&body[..])),
+            value: body.map(|body| value(values.of(id.column), &body[..])),
             floor: body.is_none().then_some(delete),
         });
         put_bytes(clustering, &mut out);
@@ -130,14 +130,15 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_bytes_are_those_of_the_delta(changes in vec(change(), 0..4), epoch in 0..3_u32, expires in option::of(Just(at(9)))) {
+        fn the_bytes_are_those_of_the_delta(changes in vec(change(), 0..4), epoch in 0..3_u32, expires in option::of(Just(at(9))), except in option::of(Just(at(2)))) {
             let mid = Dot::new(Actor(1), epoch, 1).unwrap();
-            let (defaults, key) = (Defaults { date: at(2), expires, wall: at(5), mid }, PartitionKey::copy_from(b"k"));
+            let (ties, table) = (crate::write::ties::Ties::ByValue { except }, &*crate::fixture::UNNAMED);
+            let (defaults, key) = (Defaults { date: at(2), expires, wall: at(5), mid, ties, table }, PartitionKey::copy_from(b"k"));
             let empty = Mutation { table: TableId([1; 16]), token: Token(1), key, mid, previous: 0, delta: Default::default() };
             match mutation(&empty, &changes, &defaults) {
                 Some(found) => {
                     let horizon = Horizon { date: at(1), epoch: 2 };
-                    let is_below = changes.iter().any(|change| defaults.keys_of(change).own.is_below(horizon));
+                    let is_below = changes.iter().any(|change| defaults.keys_of(change).delete.is_below(horizon));
                     let delta = crate::write::rows::delta(changes, None, defaults);
                     prop_assert_eq!(is_below, delta.reaches_below(horizon));
                     prop_assert_eq!(found, Mutation { delta, ..empty }.encode());

@@ -13,6 +13,7 @@ mod once;
 mod renew;
 pub(crate) mod rows;
 mod stamper;
+pub(crate) mod ties;
 
 pub use date::{above_seal, above_truncates, check_truncate};
 pub use rows::{check_rows, check_sizes};
@@ -48,6 +49,7 @@ pub(crate) fn begin(turn: &mut Turn<'_, '_>, write: KeyWrite, times: Times) -> O
         ttl,
         op_id,
         epoch,
+        batch_timestamp,
         read_under,
         wants_reports,
         consistency,
@@ -83,7 +85,14 @@ pub(crate) fn begin(turn: &mut Turn<'_, '_>, write: KeyWrite, times: Times) -> O
         if planted(Mutant::RetryIsNew) {
             op_id = None;
         }
-        let intent = Intent { timestamp, is_replay, epoch, read_under, ..Intent::new(change, context, ttl, op_id) };
+        let intent = Intent {
+            timestamp,
+            is_replay,
+            epoch,
+            batch_timestamp,
+            read_under,
+            ..Intent::new(change, context, ttl, op_id)
+        };
         if op_id.or(intent.announces()).is_some() && !plan.meets_itself() {
             return Err(CoordinatorError::IdempotencyKeyNotKept { need: plan.need, rf: plan.rf });
         }
@@ -119,9 +128,10 @@ impl Encoded {
             return None;
         }
         let mid = stamp.minted.mid;
-        let defaults = rows::Defaults { date: stamp.timestamp, expires: stamp.expires, wall: turn.view.wall, mid };
+        let defaults = stamp.defaults(&plan.table, turn.view.wall);
         let bytes = encode::mutation(&stamp.mutation(plan, Partition::default()), changes, &defaults)?;
-        let is_reached = |fenced: &Horizon| changes.iter().any(|change| defaults.keys_of(change).own.is_below(*fenced));
+        let is_reached =
+            |fenced: &Horizon| changes.iter().any(|change| defaults.keys_of(change).delete.is_below(*fenced));
         Some(Encoded {
             bytes,
             mid,

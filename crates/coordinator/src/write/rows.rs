@@ -1,12 +1,16 @@
 //! Makes the delta of a write's row changes, and checks them before anything is sent.
 
-use super::date::check_date;
+use super::{
+    date::check_date,
+    ties::{Ties, ValueKeys},
+};
 use crate::{
     error::CoordinatorError,
     row_change::{CellChange, RowAction, RowChange},
 };
 use kula_fault::{Mutant, planted};
 use kula_lattice::{Body, Cell, CellId, Join, Lww, OpId, Partition, RangeFloors, Row, Slice, SortedMap, idempotency};
+use kula_schema::Table;
 use kula_types::{
     ClusteringKey, Dot, Key, PartitionKey, Timestamp,
     limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX},
@@ -16,13 +20,15 @@ use std::ops::Bound;
 
 /// The date and lifetime of changes that have none of their own.
 #[derive(Clone, Copy)]
-pub(crate) struct Defaults {
+pub(crate) struct Defaults<'a> {
     pub date: Timestamp,
     pub expires: Option<Timestamp>,
     /// The cluster's time, from which lifetimes count.
     pub wall: Timestamp,
     /// The id of the mutation.
     pub mid: Dot,
+    pub ties: Ties,
+    pub table: &'a Table,
 }
 
 /// Refuses timestamps far ahead of `wall`, the cluster's time. `date` is that of the changes which have none of their own.
@@ -105,7 +111,7 @@ pub(super) fn touched(changes: &[RowChange]) -> Slice {
 
 /// The changes as one delta. `op_id` is carried by the marker of the row if the write only inserts one, and else by that
 /// of the static row.
-pub(crate) fn delta(mut changes: Vec<RowChange>, op_id: Option<OpId>, defaults: Defaults) -> Partition {
+pub(crate) fn delta(mut changes: Vec<RowChange>, op_id: Option<OpId>, defaults: Defaults<'_>) -> Partition {
     let is_insert = matches!(&changes[..], [RowChange { timestamp: None, action: RowAction::Insert { .. }, .. }]);
     let (in_row, in_statics) = if is_insert { (op_id, None) } else { (None, op_id) };
     if planted(Mutant::LastChangeLost) && changes.len() > 1 {
@@ -143,14 +149,12 @@ enum Part {
 
 /// The keys and the expiry that a change gives to what it writes. All keys have one timestamp and epoch.
 pub(super) struct ChangeKeys {
-    pub own: Key,
+    pub values: ValueKeys,
     pub delete: Key,
-    /// The floor just below `own`.
-    pub replace: Key,
     pub expires: Option<Timestamp>,
 }
 
-impl Defaults {
+impl Defaults<'_> {
     #[inline]
     pub(super) fn keys_of(&self, change: &RowChange) -> ChangeKeys {
         let mut date = change.timestamp.unwrap_or(self.date);
@@ -158,21 +162,18 @@ impl Defaults {
             date = date.min(self.date);
         }
         let expires = change.ttl.map_or(self.expires, |ttl| Some(self.wall.saturating_add(ttl)));
-        let (own, delete) = (Key::of(date, self.mid), Key::delete_in(date, self.mid.epoch()));
-        let mut replace = Key::before(date, self.mid);
-        if planted(Mutant::ReplacementDeletesItself) {
-            replace = delete;
-        }
-        ChangeKeys { own, delete, replace, expires }
+        let values = ValueKeys::new(self.ties, self.table, &change.action, date, self.mid);
+        let delete = Key::delete_in(date, self.mid.epoch());
+        ChangeKeys { values, delete, expires }
     }
 }
 
-fn delta_of(change: RowChange, op_id: Option<OpId>, defaults: Defaults) -> Part {
-    let ChangeKeys { own, delete, replace, expires } = defaults.keys_of(&change);
-    let row_of = |cells: Vec<CellChange>| changed_row(cells, own, replace, expires);
+fn delta_of(change: RowChange, op_id: Option<OpId>, defaults: Defaults<'_>) -> Part {
+    let keys = defaults.keys_of(&change);
+    let (delete, row_of) = (keys.delete, |cells: Vec<CellChange>| changed_row(cells, &keys));
     match change.action {
         RowAction::Insert { clustering, cells } => {
-            let marker = Some(idempotency::marker(own, expires, op_id));
+            let marker = Some(idempotency::marker(keys.values.usual, keys.expires, op_id));
             Part::Row(clustering, Row { marker, ..row_of(cells) })
         }
         RowAction::Update { clustering, cells } => Part::Row(clustering, row_of(cells)),
@@ -190,8 +191,7 @@ fn of_statics(row: Row) -> Partition {
     Partition { statics: Some(Box::new(row)), ..Partition::default() }
 }
 
-/// `replace` is the floor just below `own`, the key of the write.
-fn changed_row(mut changes: Vec<CellChange>, own: Key, replace: Key, expires: Option<Timestamp>) -> Row {
+fn changed_row(mut changes: Vec<CellChange>, keys: &ChangeKeys) -> Row {
     fn id_of(change: &CellChange) -> Option<&CellId> {
         match change {
             CellChange::Put { id, .. } | CellChange::Delete { id } => Some(id),
@@ -199,7 +199,7 @@ fn changed_row(mut changes: Vec<CellChange>, own: Key, replace: Key, expires: Op
         }
     }
     changes.sort_unstable_by(|one, other| id_of(one).cmp(&id_of(other)));
-    let (mut row, delete) = (Row::default(), Key::delete_in(own.ts(), own.epoch()));
+    let (mut row, &ChangeKeys { ref values, delete, expires }) = (Row::default(), keys);
     let mut cells: Vec<(CellId, Cell)> = Vec::with_capacity(changes.len());
     let mut add = |id: CellId, cell: Cell| match cells.last_mut() {
         Some((last, held)) if CellId::cmp(last, &id).is_eq() => merge_cells(held, cell),
@@ -207,10 +207,15 @@ fn changed_row(mut changes: Vec<CellChange>, own: Key, replace: Key, expires: Op
     };
     for change in changes {
         match change {
-            CellChange::Put { id, value } => add(id, Cell::put(own, expires, value)),
+            CellChange::Put { id, value } => {
+                let key = values.of(id.column);
+                add(id, Cell::put(key, expires, value));
+            }
             CellChange::Delete { id } => add(id, Cell { floor: Some(delete), ..Cell::default() }),
             CellChange::DeleteElements { column } => row.collections.join(SortedMap::one(column, delete)),
-            CellChange::ReplaceElements { column } => row.collections.join(SortedMap::one(column, replace)),
+            CellChange::ReplaceElements { column } => {
+                row.collections.join(SortedMap::one(column, values.floor_of(column)))
+            }
         }
     }
     Row { cells: SortedMap::from_sorted(cells).unwrap_or_else(|| unreachable!("the changes were sorted")), ..row }
@@ -232,7 +237,7 @@ fn merged<T>(mut parts: Vec<T>, merge: impl Fn(&mut T, T)) -> Option<T> {
     parts.pop()
 }
 
-/// Like `Join::join`, but for values of one date, which all have the same key here.
+/// Like `Join::join`, but Cassandra's rule also decides between two values with the same key.
 fn merge(partition: &mut Partition, other: Partition) {
     partition.floor.join(other.floor);
     partition.ranges.join(other.ranges);
@@ -303,8 +308,9 @@ mod tests {
         RowChange::new(RowAction::Insert { clustering: row(clustering), cells })
     }
 
-    fn defaults(seq: u64, date: i64) -> Defaults {
-        Defaults { date: at(date), expires: None, wall: at(NOW), mid: Dot::new(Actor(1), 0, seq).unwrap() }
+    fn defaults(seq: u64, date: i64) -> Defaults<'static> {
+        let (mid, ties) = (Dot::new(Actor(1), 0, seq).unwrap(), Ties::ById);
+        Defaults { date: at(date), expires: None, wall: at(NOW), mid, ties, table: &crate::fixture::UNNAMED }
     }
 
     /// The rows that a reader sees, as `row: column=value ..`; the static row is `static`.

@@ -1,6 +1,6 @@
 //! Makes mutations for a caller that orders writes by itself, and has read the state that they replace.
 
-use super::{bucket, date::Stamp, delta, rows};
+use super::{bucket, date::Stamp, delta, rows, ties::Ties};
 use crate::{Change, CoordinatorError, mint::Minter, siblings::context_of_all};
 use kula_lattice::{Mutation, Partition};
 use kula_placement::Ring;
@@ -53,7 +53,7 @@ impl Stamper {
         }
         let epoch = seal.epoch().max(u32::from(!is_bucket));
         let minted = self.minter.mint(table, epoch, *token, ring.partition(*token), ring.partitions);
-        let stamp = Stamp { timestamp, expires: ttl.map(|ttl| wall.saturating_add(ttl)), minted };
+        let stamp = Stamp { timestamp, expires: ttl.map(|ttl| wall.saturating_add(ttl)), minted, ties: Ties::ById };
         let delta = delta::of(table, change, context.as_ref(), None, stamp, wall);
         Ok(Mutation {
             table: table.id,

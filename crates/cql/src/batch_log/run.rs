@@ -64,13 +64,22 @@ pub trait Cluster {
         slot: &PartitionKey,
     ) -> impl Future<Output = Result<Option<Timestamp>, Self::Error>>;
 
-    /// A write with an `epoch` is made in no other. An error does not tell whether the changes were carried out.
+    /// An error does not tell whether the changes were carried out.
     fn write(
         &self,
         write: PartitionWrite,
         durability: Durability,
-        epoch: Option<u32>,
+        fixed: Fixed,
     ) -> impl Future<Output = Result<(), Self::Error>>;
+}
+
+/// The parts of a write that its batch has chosen.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Fixed {
+    /// The batch's own timestamp, which its changes have unless the client gave them one.
+    pub date: Timestamp,
+    /// A write with an epoch is made in no other.
+    pub epoch: Option<u32>,
 }
 
 /// The number of owners that must have a write.
@@ -121,7 +130,7 @@ pub async fn carry_out<C: Cluster>(
     // A backup of a table needs only the data centres with its replicas, and must find the record there.
     let is_local = batch.writes.iter().all(|write| cluster.is_local(&write.table));
     let durability = if is_local { Durability::Quorum } else { Durability::EachQuorum };
-    cluster.write(stored, durability, None).await.map_err(BatchError::Log)?;
+    cluster.write(stored, durability, Fixed { date: slot.date(), epoch: None }).await.map_err(BatchError::Log)?;
     batch.write_changes(epochs, Durability::OfRequest).await.map_err(BatchError::Late)?;
     // Without a clear the batch is carried out once more, which changes nothing.
     let is_awaited = batch.writes.iter().any(|write| cluster.has_ended(&write.table));
@@ -134,7 +143,8 @@ pub async fn carry_out<C: Cluster>(
 /// Takes the last step of a batch that has left its record. Answers the slot if it can be used again.
 pub async fn clear_leftover(cluster: &impl Cluster, log: &Arc<Table>, leftover: Leftover) -> Option<Slot> {
     let Leftover { slot, is_reusable } = leftover;
-    cluster.write(clear(log, slot.key(), slot.date()), Durability::Quorum, None).await.ok()?;
+    let fixed = Fixed { date: slot.date(), epoch: None };
+    cluster.write(clear(log, slot.key(), slot.date()), Durability::Quorum, fixed).await.ok()?;
     is_reusable.then_some(slot)
 }
 
@@ -213,7 +223,7 @@ impl<C: Cluster> Batch<'_, C> {
 
     /// All tries have the same epoch, so a fence treats a later one like a first one that was delayed.
     async fn write(&self, write: &PartitionWrite, durability: Durability, epoch: Option<u32>) -> Result<(), C::Error> {
-        self.repeat(|| self.cluster.write(write.clone(), durability, epoch)).await
+        self.repeat(|| self.cluster.write(write.clone(), durability, Fixed { date: self.date, epoch })).await
     }
 
     async fn is_in_log(&self) -> Result<bool, C::Error> {
@@ -261,7 +271,7 @@ impl<C: Cluster> Batch<'_, C> {
     }
 
     async fn clear(&self) -> Result<(), C::Error> {
-        self.repeat(|| self.cluster.write(clear(self.log, self.slot, self.date), Durability::Quorum, None)).await
+        self.write(&clear(self.log, self.slot, self.date), Durability::Quorum, None).await
     }
 }
 

@@ -1,7 +1,7 @@
 //! Batches over partitions in memory, with writes that are lost and processes that die.
 
 use super::{
-    BatchError, Cluster, Durability, Record, RecordedWrite, Slots, carry_out, carry_out_again, clear_leftover,
+    BatchError, Cluster, Durability, Fixed, Record, RecordedWrite, Slots, carry_out, carry_out_again, clear_leftover,
     record_in,
 };
 use crate::{
@@ -75,7 +75,7 @@ impl Cluster for Memory {
         Ok(BatchOutline::in_slot(log, &joined).map(|record| record.date))
     }
 
-    async fn write(&self, write: PartitionWrite, _: Durability, epoch: Option<u32>) -> Result<(), ()> {
+    async fn write(&self, write: PartitionWrite, _: Durability, Fixed { epoch, .. }: Fixed) -> Result<(), ()> {
         if epoch.is_some_and(|epoch| epoch < self.epoch.get()) {
             return Err(());
         }
@@ -313,7 +313,7 @@ fn a_batch_that_is_carried_out_late_undoes_no_later_write() {
     let context = Context { bound: &[], inputs: &[], moment: &moment() };
     for mut write in delete.writes(context, &Lists::default()).unwrap() {
         write.changes.iter_mut().for_each(|change| change.timestamp = Some(at(1)));
-        memory.write(write, Durability::Quorum, None).now_or_never().unwrap().unwrap();
+        memory.write(write, Durability::Quorum, Fixed { date: at(0), epoch: None }).now_or_never().unwrap().unwrap();
     }
     memory.finish(&memory.log(), 60);
     assert_eq!(memory.marks(), [[0usize; 0]; 3], "the record is not old yet");

@@ -8,7 +8,7 @@ use super::{
     trace::Trace,
 };
 use crate::{
-    batch_log::{self, Durability},
+    batch_log::{self, Durability, Fixed},
     definitions,
     modify::{MergingWrite, PartitionWrite},
     protocol::{self, ErrorMessage},
@@ -166,7 +166,7 @@ impl<'a> Cluster<'a> {
         write: PartitionWrite,
         consistency: Consistency,
         timestamp: Option<ClientDate>,
-        epoch: Option<u32>,
+        of_batch: Option<Fixed>,
     ) -> Result<(), Failure> {
         let cost = cost::of_write(write.changes.len(), write.bytes());
         let PartitionWrite { table, key, changes } = write;
@@ -174,7 +174,8 @@ impl<'a> Cluster<'a> {
         let traced = self.trace.map(|trace| (trace, table.clone()));
         let send = |deadline, reply| {
             let mut write = KeyWrite::new(table, key, change, consistency, deadline, reply);
-            (write.timestamp, write.epoch, write.wants_reports) = (timestamp, epoch, self.trace.is_some());
+            (write.timestamp, write.wants_reports) = (timestamp, self.trace.is_some());
+            (write.batch_timestamp, write.epoch) = of_batch.map_or((None, None), |it| (Some(it.date), it.epoch));
             self.coordinators().write_key(write);
         };
         let answer = self.ask(Kind::Write, cost, self.coordinators().write_timeout(), send).await;
@@ -353,34 +354,34 @@ impl batch_log::Cluster for Cluster<'_> {
         Ok(entry.and_then(|entry| BatchOutline::in_slot(log, &entry.partition)).map(|record| record.date))
     }
 
-    async fn write(&self, write: PartitionWrite, durability: Durability, epoch: Option<u32>) -> Result<(), Failure> {
+    async fn write(&self, write: PartitionWrite, durability: Durability, fixed: Fixed) -> Result<(), Failure> {
         // Each change of a logged batch has its date already.
         if durability == Durability::OfRequest {
-            return self.write_dated(write, self.level, None, epoch).await;
+            return self.write_dated(write, self.level, None, Some(fixed)).await;
         }
         if self.coordinators().schema().peek().batch_log().is_none_or(|log| log.id != write.table.id) {
-            return Box::pin(self.replay(write, epoch)).await;
+            return Box::pin(self.replay(write, fixed)).await;
         }
         // Data centres that are cut off from each other go on, and so does a batch whose own level can be met.
         let each = (durability == Durability::EachQuorum).then_some(Consistency::EachQuorum);
         for level in each.into_iter().chain([Consistency::LocalQuorum]) {
-            match self.write_dated(write.clone(), level, None, epoch).await {
+            match self.write_dated(write.clone(), level, None, Some(fixed)).await {
                 Err(failure) if is_unavailable(&failure) => {}
                 outcome => return outcome,
             }
         }
-        self.write_dated(write, self.level, None, epoch).await
+        self.write_dated(write, self.level, None, Some(fixed)).await
     }
 }
 
 impl Cluster<'_> {
     /// Writes a part of a batch that a finder has found, to a quorum of this data centre or else of all replicas.
-    async fn replay(&self, write: PartitionWrite, epoch: Option<u32>) -> Result<(), Failure> {
-        let at = async |level| match self.write_dated(write.clone(), level, None, epoch).await {
+    async fn replay(&self, write: PartitionWrite, fixed: Fixed) -> Result<(), Failure> {
+        let at = async |level| match self.write_dated(write.clone(), level, None, Some(fixed)).await {
             // The batch would stay half applied, and hold up the seal of its partitions.
             Err(Failure::Coordinator(CoordinatorError::RowTooLarge { .. })) => {
                 let timestamp = write.changes.iter().find_map(|change| change.timestamp).map(ClientDate::OfReplay);
-                self.write_dated(write.clone(), level, timestamp, epoch).await
+                self.write_dated(write.clone(), level, timestamp, Some(fixed)).await
             }
             outcome => outcome,
         };

@@ -226,7 +226,7 @@ impl<'a> RowCursor<'a> {
     /// Whether the join with `old` has the same normal form as this row, which must be in normal form.
     pub fn supersedes(mut self, mut old: RowCursor<'_>) -> bool {
         let is_replaced = |old: Option<ValueRef>, new: Option<ValueRef>, floor: Option<Key>| {
-            old.is_none_or(|old| Some(old.key) <= floor || new.is_some_and(|new| old.key < new.key))
+            old.is_none_or(|old| Some(old.key) <= floor || new.is_some_and(|new| new.key.beats(old.key)))
         };
         let mut floors = self.clone();
         if old.floor > self.floor

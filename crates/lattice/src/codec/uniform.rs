@@ -88,7 +88,7 @@ impl UniformRow {
         }
         let (mut new, mut old) = (Reader::new(new), Reader::new(old));
         let (Some((key, cells)), Some((old_key, old_cells))) = (open(&mut new), open(&mut old)) else { return false };
-        key > old_key
+        key.beats(old_key)
             && cells == old_cells
             && (0..cells).all(|_| next_column(&mut new).is_some_and(|column| Some(column) == next_column(&mut old)))
     }

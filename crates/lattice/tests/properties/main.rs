@@ -1,4 +1,4 @@
-//! The nine properties of `docs/mechanism/cell.md`, each for the real code, and the exhaustive and random models
+//! The ten properties of `docs/mechanism/cell.md`, each for the real code, and the exhaustive and random models
 //! that the page was checked with.
 
 #[cfg(test)]
@@ -34,3 +34,5 @@ mod parts;
 mod seal;
 #[cfg(test)]
 mod serial;
+#[cfg(test)]
+mod ties;

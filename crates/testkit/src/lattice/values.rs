@@ -66,7 +66,9 @@ fn full_or_stub(exp: Option<Timestamp>) -> impl Strategy<Value = Body> {
 }
 
 pub fn lww() -> BoxedStrategy<Lww> {
-    (key(), expiry()).prop_flat_map(|(key, exp)| full_or_stub(exp).prop_map(move |body| Lww { key, exp, body })).boxed()
+    let of_client = (timestamp(), dot(), option::weighted(0.2, 0u64..2));
+    let key = prop_oneof![key(), of_client.prop_map(|(ts, dot, content_type)| Key::of_client(ts, dot, content_type))];
+    (key, expiry()).prop_flat_map(|(key, exp)| full_or_stub(exp).prop_map(move |body| Lww { key, exp, body })).boxed()
 }
 
 /// A sibling of some dot, `gap` (≥ 1) above its predecessor; see `dots`.
@@ -115,7 +117,7 @@ pub fn cell() -> BoxedStrategy<Cell> {
     let saw_value = prop::bool::weighted(0.15);
     (parts, saw_value)
         .prop_map(|((lww, floor, dots), saw_value)| {
-            let seen_key = lww.as_ref().map(|lww| lww.key).filter(|_| saw_value);
+            let seen_key = lww.as_ref().map(|lww| lww.key).filter(|key| saw_value && !key.is_of_client());
             let floor = seen_key.or(floor);
             let dots = dots.filter(|dots| !dots.is_empty()).map(Box::new);
             let default = || Lww { key: Key::delete_at(Timestamp::MIN), exp: None, body: Body::Full(Bytes::new()) };
