@@ -11,12 +11,12 @@ use kula_clock::Clock;
 use kula_coordinator::Applied;
 use kula_kv::{Change, Found, KvError, Read, ReadAnswer, Scan, ScanAnswer, Target, Write, WriteAnswer};
 use kula_operator::{CreateTable, OperatorError, views::TableView};
-use kula_placement::{ReadRepair, Ring};
+use kula_placement::{Mode, ReadRepair, Ring};
 use kula_schema::TableKind;
 use kula_sim::{
     client::error_text,
     levels::{self, Demands},
-    oracle::{Dated, Expectation, KeyId},
+    oracle::{Dated, Expectation, KeyId, is_strict_quorum},
     plan::{Command, Operation},
     run::{BUCKET, KEYSPACE, REGISTERS, name_of},
     time::{self, Micros},
@@ -190,7 +190,14 @@ impl Clients {
             after: None,
             read_repair,
             is_denied: false,
-            dated: Dated { began: cluster.now(), need, owners: 0, knows_time: false, lag: 0 },
+            dated: Dated {
+                began: cluster.now(),
+                need,
+                owners: 0,
+                is_of_quorum: is_strict_quorum(Mode::Strict, operation.level),
+                knows_time: false,
+                lag: 0,
+            },
             before: None,
             answer: None,
         };
@@ -370,7 +377,7 @@ impl Clients {
                 let need = if cluster.plan.is_canary { owners.len() + 1 } else { need };
                 // A node that has just gone has no ring to ask.
                 if !owners.is_empty() {
-                    cluster.oracle.acked(index, &key, &owners, need, false);
+                    cluster.oracle.acked_at(index, &key, &owners, need, (Mode::Strict, going.level));
                     going.demands.iter().for_each(|demands| demands.judge_write(&mut cluster.oracle, index, &key));
                 }
                 judge_order(cluster, index, &key, dated, before);
@@ -411,12 +418,15 @@ impl Clients {
         if let Some(expectation) = &going.expectation {
             let walls = going.walls(cluster, wall);
             let mut read = |of: &Expectation, need| cluster.oracle.read(of, need, &served.found, walls, &operation_of);
-            let judged = read(expectation, need).and_then(|()| match &going.demands {
-                Some(demands) => demands.judge_read(expectation, |of| read(of, of.ledgers.len())),
-                None => Ok(()),
+            let is_known = expectation.ledgers.len() >= need;
+            let judged = read(expectation, need.min(expectation.ledgers.len())).and_then(|()| {
+                match going.demands.as_ref().filter(|_| is_known) {
+                    Some(demands) => demands.judge_read(expectation, |of| read(of, of.ledgers.len())),
+                    None => Ok(()),
+                }
             });
             let is_quorum = 2 * need > expectation.ledgers.len();
-            let held = if going.read_repair.is_blocking() && !expectation.is_void {
+            let held = if going.read_repair.is_blocking() && !expectation.is_void && is_known {
                 // The durable state there is now all that the owners hold.
                 let owners = expectation.ledgers.iter().map(|(owner, _)| cluster.oracle.ledger(*owner, &key));
                 let held: Vec<_> = owners.collect();
@@ -498,7 +508,10 @@ impl OperationState {
         self.demands.iter().for_each(|demands| cluster.count(demands.event));
         for expectation in self.expectation.iter_mut().chain(&mut self.listed) {
             let owners = cluster.owners(self.machine, expectation.key.0, &expectation.key.1);
-            expectation.is_void |= !expectation.ledgers.iter().map(|(owner, _)| owner).eq(&owners);
+            if !expectation.ledgers.iter().map(|(owner, _)| owner).eq(&owners) {
+                expectation.is_void |= !self.dated.is_of_quorum;
+                *expectation = expectation.of_any_quorum();
+            }
         }
     }
 

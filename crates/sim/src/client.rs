@@ -296,6 +296,7 @@ impl Clients {
             sends_before: world.oracle.sends(index),
             // At level `any` a fallback alone may hold the write.
             dated: Dated {
+                is_of_quorum: is_strict_quorum(world.plan.mode, level),
                 began: world.now,
                 need: if level == Consistency::Any { 0 } else { need },
                 owners: 0,
@@ -699,10 +700,12 @@ impl Clients {
                 let is_same = |expectation: &&Expectation| {
                     expectation.ledgers.iter().map(|(owner, _)| *owner).eq(owners.iter().copied())
                 };
-                if let Some(expectation) = going.expectation.as_ref().filter(|it| !is_same(it)) {
+                // While a key moves, a quorum may be no majority of its old and new owners together.
+                let is_of_quorum = is_strict_quorum(world.plan.mode, going.level);
+                let is_of_move = |it: &&Expectation| !is_same(it) || (is_of_quorum && 2 * need <= it.ledgers.len());
+                if let Some(expectation) = going.expectation.as_ref().filter(is_of_move) {
                     world.trace.count("reads while their replicas changed");
-                    let (any, need) =
-                        (expectation.of_any_quorum(), usize::from(is_strict_quorum(world.plan.mode, going.level)));
+                    let (any, need) = (expectation.of_any_quorum(), usize::from(is_of_quorum));
                     world.trace.add("forgiven: weak reads while their replicas changed", u64::from(need == 0));
                     if let Err(why) = world.oracle.read(&any, need, &response.found, walls, &operation_of) {
                         world.oracle.violated(format!("read {index}, while its replicas changed: {why}"));
@@ -737,7 +740,7 @@ impl Clients {
                     } else {
                         Ok(())
                     };
-                    if is_blocking && !expectation.is_void && 2 * need > expectation.ledgers.len() {
+                    if is_blocking && !expectation.is_void && (is_of_quorum || 2 * need > expectation.ledgers.len()) {
                         world.oracle.promise(&key, &response.found, &operation_of);
                     }
                     if let Err(why) = judged.and(held) {

@@ -43,7 +43,7 @@ const STAMP_AHEAD_MAX: i64 = 1_000;
 const TIME_APART_MAX: Micros = 100 * crate::time::MILLISECOND;
 
 /// Whether any two such requests share a replica, also across a change of owners or of replication.
-pub(crate) fn is_strict_quorum(mode: Mode, level: Consistency) -> bool {
+pub fn is_strict_quorum(mode: Mode, level: Consistency) -> bool {
     mode == Mode::Strict && matches!(level, Consistency::Quorum | Consistency::All)
 }
 
@@ -76,8 +76,8 @@ pub struct KeyState {
     pub late: LateWrites,
     /// Unacknowledged writes that no owner had when their epoch was sealed. Replicas refuse them from then on.
     pub(crate) never_stored: BTreeSet<Dot>,
-    /// The writes of which a replica has taken some values by a repair or a stream, and so perhaps not all.
-    pub(crate) copied: BTreeSet<Key>,
+    /// The writes of which a repair or a stream has left a replica with only a part.
+    pub(crate) split: BTreeSet<Dot>,
 }
 
 pub struct SentMutation {
@@ -106,7 +106,8 @@ pub struct Expectation {
 
 impl Expectation {
     /// The expectation of a quorum whose members are unknown, as that of one empty replica: only promises count.
-    pub(crate) fn of_any_quorum(&self) -> Expectation {
+    #[must_use]
+    pub fn of_any_quorum(&self) -> Expectation {
         Expectation { ledgers: vec![(0, Partition::default())], ..self.clone() }
     }
 }
@@ -125,6 +126,8 @@ pub struct Dated {
     /// Number of owners that must acknowledge the write, and number of all its owners.
     pub need: usize,
     pub owners: usize,
+    /// As `is_strict_quorum`.
+    pub is_of_quorum: bool,
     /// The cluster dated it, by a node that knew the time while most clocks were right.
     pub knows_time: bool,
     /// The longest time by which slow links can have set that node's time back (`Plan::time_lag_max`).
@@ -276,17 +279,14 @@ impl Oracle {
             let what = format!("{what}\n  they brought {:?}", normal(&state.sent));
             return self.violated(what);
         }
-        if !state.mutations.iter().any(|sent| sent.mid == mid) {
-            let rows = delta.rows.values().chain(delta.statics.as_deref());
-            let values =
-                rows.flat_map(|row| row.cells.values().filter_map(|cell| cell.lww.as_ref()).chain(&row.marker));
-            state.copied.extend(values.map(|value| value.key));
-        }
         state.ever.entry(machine).or_default().join(delta.clone());
         if is_periodic {
-            self.recent.push(Recent { machine, key: id.clone(), delta });
+            self.recent.push(Recent { machine, key: id.clone(), delta: delta.clone() });
         } else {
-            state.ledgers.entry(machine).or_default().join(delta);
+            state.ledgers.entry(machine).or_default().join(delta.clone());
+        }
+        if !state.mutations.iter().any(|sent| sent.mid == mid) {
+            state.note_copy(machine, &delta);
         }
         self.dirty.entry(machine).or_default().push(id);
     }
@@ -296,6 +296,7 @@ impl Oracle {
         let Some(state) = self.keys.get_mut(key) else { return };
         state.ever.entry(machine).or_default().join(partition.clone());
         state.ledgers.entry(machine).or_default().join(partition.clone());
+        state.note_copy(machine, partition);
     }
 
     /// A power failure where the log is synced by periods: the young is gone, perhaps.
@@ -331,7 +332,9 @@ impl Oracle {
         for operation in values_of(found).into_iter().filter_map(operations) {
             let twins = Vec::from_iter(state.mutations.iter().filter(|sent| sent.operation == operation));
             // A read does not tell which of an operation's mutations it showed. Of a register it showed at least the lowest.
-            let lowest = twins.iter().min_by_key(|sent| (sent.delta.date(), sent.mid));
+            let lowest = twins.iter().min_by_key(|sent| {
+                (sent.delta.date(), sent.delta.extent().expiry.map(|at| at.micros() / 1_000_000), sent.mid)
+            });
             let is_register = self.tables.get(&key.0).is_some_and(|table| table.kind == TableKind::Lww);
             if let Some(sent) = lowest.filter(|_| is_register || twins.len() == 1) {
                 state.promised.join(sent.delta.clone());
@@ -558,14 +561,9 @@ impl Oracle {
         self.recent.len() < young
     }
 
-    /// A client was told that W owners have its write, or other nodes in their place if `guests_count`.
-    pub fn acked(&mut self, operation: usize, key: &KeyId, owners: &[usize], need: usize, guests_count: bool) {
-        let level = if guests_count { Consistency::Any } else { Consistency::One };
-        self.acked_at(operation, key, owners, need, (Mode::Strict, level));
-    }
-
-    /// As `acked`. A write at a strict quorum must also show in later quorums, whoever owns its key by then.
-    pub(crate) fn acked_at(
+    /// A client was told that W owners have its write, or other nodes in their place if its level lets them count. A write at a
+    /// strict quorum must also show in later quorums, whoever owns its key by then.
+    pub fn acked_at(
         &mut self,
         operation: usize,
         key: &KeyId,
@@ -657,7 +655,8 @@ impl Oracle {
         let is_by_time = !self.dated_by_clients.contains(key);
         let earlier = self.acknowledged.get(key)?.iter().filter(|earlier| {
             // An owner of both refuses a date that is too low. Else time decides, where it is known.
-            let is_shared = earlier.by.need + write.need > write.owners;
+            let is_shared =
+                earlier.by.need + write.need > write.owners || (earlier.by.is_of_quorum && write.is_of_quorum);
             let is_apart = earlier.at + TIME_APART_MAX + write.lag <= write.began;
             let is_past = is_by_time && earlier.by.knows_time && write.knows_time && is_apart;
             is_shared || is_past
@@ -759,11 +758,10 @@ impl Oracle {
                 return Err(format!("it shows the value of operation {operation}, which was not sent for this key"));
             }
         }
-        if shown_mutations
-            .iter()
-            .filter_map(|sent| self.key_of(&expectation.key, sent))
-            .any(|it| state.late.keys.contains(&it))
-        {
+        // A late write may outlive a purged tombstone, but never a newer value.
+        let keys = || shown_mutations.iter().filter_map(|sent| self.key_of(&expectation.key, sent));
+        let is_replaced = |key| 2 * need > expectation.ledgers.len() && state.replaces_late(&expectation.promised, key);
+        if keys().any(|key| state.late.keys.contains(&key)) && !keys().all(is_replaced) {
             return Ok(());
         }
         let mut why = Vec::new();

@@ -326,10 +326,13 @@ impl FaultKind {
     }
 
     fn may_lose_data(&self) -> bool {
-        matches!(
-            self,
-            FaultKind::Wipe { .. } | FaultKind::RollBack { .. } | FaultKind::Rot { .. } | FaultKind::DiskError { .. }
-        )
+        matches!(self, FaultKind::Wipe { .. } | FaultKind::Rot { .. }) || self.may_lose_unnoticed()
+    }
+
+    fn may_lose_unnoticed(&self) -> bool {
+        let is_lie = |fault: &DiskFault| matches!(fault, DiskFault::LostWrite | DiskFault::Sync(SyncFault::Late));
+        matches!(self, FaultKind::RollBack { .. })
+            || matches!(self, FaultKind::DiskError { fault, .. } if is_lie(fault))
     }
 
     pub fn name(&self) -> &'static str {
@@ -651,8 +654,7 @@ impl Plan {
 
     /// Whether a replica may lose synced data without its node noticing.
     pub fn may_lose_unnoticed(&self) -> bool {
-        let is_silent = |kind: &FaultKind| matches!(kind, FaultKind::RollBack { .. } | FaultKind::DiskError { .. });
-        self.faults.iter().any(|fault| is_silent(&fault.kind))
+        self.faults.iter().any(|fault| fault.kind.may_lose_unnoticed())
     }
 
     pub fn has_paxos(&self) -> bool {

@@ -3,10 +3,13 @@
 //! Ledgers drop nothing. A replica's state is compared with them after the tombstones that it may have purged are put back.
 //! The choice of those is written down a second time here, so a purge that takes too much shows as a loss.
 
-use crate::oracle::{KeyState, holds_the_same, normal};
+use crate::{
+    oracle::{KeyState, holds_the_same, normal},
+    row_clients::split_by,
+};
 use bytes::Bytes;
 use kula_lattice::{
-    Cell, Join, Live, Partition, RangeFloors, Row,
+    Body, Cell, Join, Live, Partition, RangeFloors, Row,
     entry::{Entry, EntryCell},
     limits::STUB_AFTER,
 };
@@ -21,7 +24,29 @@ impl KeyState {
 
     /// As `includes`, apart from the bytes of values that expire.
     pub fn includes_unexpired(&self, held: &Partition, part: &Partition) -> bool {
-        holds_the_same(&joined(held, part), held) || self.includes_under_seal(held, part)
+        let includes = |part| holds_the_same(&joined(held, part), held) || self.includes_under_seal(held, part);
+        includes(part) || includes(&self.with_bytes_of_ties(part))
+    }
+
+    /// The state with the bytes that its stubs had when they were sent. A stub wins a tie that its value has lost.
+    fn with_bytes_of_ties(&self, state: &Partition) -> Partition {
+        let mut state = state.clone();
+        let rows = state.rows.iter_mut().map(|(at, row)| (Some(at), row));
+        for (at, row) in rows.chain(state.statics.as_deref_mut().map(|row| (None, row))) {
+            let sent = || self.mutations.iter().filter_map(|sent| sent.delta.row(at));
+            let cells = row.cells.iter_mut().map(|(id, cell)| (Some(id), &mut cell.lww));
+            for (id, value) in cells.chain([(None, &mut row.marker)]) {
+                let Some(stub) = value.as_mut().filter(|it| it.key.is_of_client() && it.body == Body::STUB) else {
+                    continue;
+                };
+                let mut written =
+                    sent().filter_map(|row| id.map_or(row.marker.as_ref(), |id| row.cells.get(id)?.lww.as_ref()));
+                if let Some(written) = written.find(|it| (it.key, it.exp) == (stub.key, stub.exp)) {
+                    stub.body = written.body.clone();
+                }
+            }
+        }
+        state
     }
 
     /// Whether the machine's replica ever said that it has this delta. A retry from below the fence is not sent again, so an
@@ -41,6 +66,23 @@ impl KeyState {
             cell.dots.iter_mut().for_each(|dots| dots.live.retain(|dot, live| !has_sibling_ended(*dot, live, sealed)));
         }
         holds_the_same(&self.purged(&joined(&restored, part)), &self.purged(&restored))
+    }
+
+    /// Notes the writes that are split at a machine which has taken this copy of a part of the partition.
+    pub(crate) fn note_copy(&mut self, machine: usize, copy: &Partition) {
+        let none = Partition::default();
+        self.split.extend(split_by(&self.mutations, copy, self.ledgers.get(&machine).unwrap_or(&none)));
+    }
+
+    /// Whether a quorum has promised a value that is newer than a late write with this key, and that nothing hides.
+    pub(crate) fn replaces_late(&self, promised: &Partition, late: Key) -> bool {
+        let values = promised.rows.values().flat_map(|row| row.cells.values()).filter_map(|cell| cell.lww.as_ref());
+        let expires_above = |key: Key| {
+            self.mutations
+                .iter()
+                .any(|sent| sent.delta.extent().expiry.is_some() && sent.delta.date() >= Some(key.ts()))
+        };
+        values.map(|value| value.key).any(|key| key.beats(late) && Some(key) > self.sent.floor && !expires_above(key))
     }
 
     /// The state as a node with the highest seal reads it.

@@ -12,7 +12,7 @@ use crate::{net::ProcessId, time::stamp, world::World};
 use kula_clock::Random;
 use kula_coordinator::{RowAction, RowChange, RowsScan, ScanPosition, ScanRowsAnswer, above_truncates, machine::Event};
 use kula_cql::{
-    batch_log::{Cluster, Durability, Slot, Slots, carry_out, carry_out_again, record_in},
+    batch_log::{Cluster, Durability, Fixed, Slot, Slots, carry_out, carry_out_again, record_in},
     modify::PartitionWrite,
 };
 use kula_fault::inside;
@@ -42,7 +42,7 @@ type Outcome = Rc<Cell<Option<Answer>>>;
 
 enum Asked {
     Read(PartitionKey),
-    Write(PartitionWrite, Durability, Option<u32>),
+    Write(PartitionWrite, Durability, Fixed),
 }
 
 #[derive(Clone, Default)]
@@ -75,8 +75,8 @@ impl Cluster for Outbox {
         self.ask(Asked::Read(slot.clone())).await
     }
 
-    async fn write(&self, write: PartitionWrite, durability: Durability, epoch: Option<u32>) -> Result<(), ()> {
-        self.ask(Asked::Write(write, durability, epoch)).await.map(drop)
+    async fn write(&self, write: PartitionWrite, durability: Durability, fixed: Fixed) -> Result<(), ()> {
+        self.ask(Asked::Write(write, durability, fixed)).await.map(drop)
     }
 }
 
@@ -259,8 +259,8 @@ impl RowClients {
             return false;
         }
         for (asked, outcome) in work.outbox.asked.take() {
-            let (write, durability, epoch) = match asked {
-                Asked::Write(write, durability, epoch) => (write, durability, epoch),
+            let (write, durability, fixed) = match asked {
+                Asked::Write(write, durability, fixed) => (write, durability, fixed),
                 Asked::Read(slot) => {
                     self.read_slot(world, work.process.machine, &slot, outcome);
                     continue;
@@ -277,7 +277,7 @@ impl RowClients {
                     let level = if durability == Durability::Quorum { Consistency::Quorum } else { work.level };
                     let request = self.own_request(work.process.machine, level);
                     self.batches.awaited.insert(request.number, outcome);
-                    self.write(world, request, Wanted { write, date: None, ttl: None, epoch });
+                    self.write(world, request, Wanted { write, date: None, ttl: None, of_batch: Some(fixed) });
                 }
             }
         }
@@ -344,7 +344,7 @@ impl RowClients {
         self.write(
             world,
             request,
-            Wanted { write: PartitionWrite { table, key, changes }, date: None, ttl: None, epoch: None },
+            Wanted { write: PartitionWrite { table, key, changes }, date: None, ttl: None, of_batch: None },
         );
     }
 

@@ -34,7 +34,7 @@ use kula_coordinator::{
 use kula_placement::Mode;
 use kula_schema::Table;
 use kula_types::{Consistency, Mono, PartitionKey};
-pub(crate) use model::hidden_by;
+pub(crate) use model::{hidden_by, split_by};
 use options::PageOptions;
 pub use plan::{
     MET, MET_WITH_INDEXES, MET_WITH_READS, MET_WITH_TYPES, SEGMENT_BYTES_MIN, TableCommand, definitions, plan_for,

@@ -6,7 +6,7 @@
 use crate::{oracle::SentMutation, subsets::subsets};
 use bytes::Bytes;
 use kula_coordinator::{CellChange, RowAction, RowChange};
-use kula_lattice::{Body, Cell, CellId, Columns, Join, Lww, Partition, RangeFloors, Row, SortedMap};
+use kula_lattice::{Body, Cell, CellId, Columns, Extent, Join, Lww, Partition, RangeFloors, Row, SortedMap};
 use kula_types::{ClusteringKey, Dot, Key, Timestamp};
 use std::collections::BTreeSet;
 
@@ -73,25 +73,52 @@ impl At<'_> {
         }
     }
 
-    /// Whether a delete or a later value of `partition` hides the value with this key.
-    fn hides(self, partition: &Partition, register: Register<'_>, key: Key) -> bool {
-        self.floors(partition, register).highest() >= Some(key)
-            || self.value(partition, register).is_some_and(|other| other.key > key)
+    /// Whether a delete or a later value of `partition` hides this value.
+    fn hides(self, partition: &Partition, register: Register<'_>, value: &Lww) -> bool {
+        self.floors(partition, register).highest() >= Some(value.key)
+            || self.value(partition, register).is_some_and(|other| wins(other, value))
     }
 
     /// The values that the row shows at `now` if it holds all of `parts`. Each may be listed several times.
     fn shown<'p>(self, parts: &[&'p Partition], now: Timestamp) -> Vec<(Register<'p>, &'p Lww)> {
         let mut values: Vec<_> = parts.iter().flat_map(|part| self.values(part)).collect();
         values.retain(|(register, value)| {
-            !has_expired(value, now) && !parts.iter().any(|part| self.hides(part, *register, value.key))
+            !has_expired(value, now) && !parts.iter().any(|part| self.hides(part, *register, value))
         });
         values
     }
 }
 
+/// Whether a value wins against that of another write. Cassandra's rule decides if clients gave both the same timestamp.
+fn wins(value: &Lww, other: &Lww) -> bool {
+    if value.key == other.key
+        || value.key.ts() != other.key.ts()
+        || !(value.key.is_of_client() && other.key.is_of_client())
+    {
+        return value.key > other.key;
+    }
+    let order = |it: &Lww| (it.exp.is_some(), it.exp.map(|exp| exp.micros() / 1_000_000), it.body.clone(), it.key);
+    order(value) > order(other)
+}
+
 fn has_expired(value: &Lww, now: Timestamp) -> bool {
     value.body == Body::STUB || value.exp.is_some_and(|ends| ends <= now)
 }
+
+/// One partition of an answer, with the part that it speaks of.
+pub struct Page<'a> {
+    pub answer: &'a Partition,
+    pub has_row: &'a dyn Fn(&ClusteringKey) -> bool,
+    pub has_statics: bool,
+    pub columns: Option<&'a Columns>,
+    /// As in `KeyState`.
+    pub split: &'a BTreeSet<Dot>,
+    /// The operations that were answered as not applied.
+    pub denied: &'a BTreeSet<usize>,
+}
+
+/// Length up to which chains of writes that hide each other's values are followed.
+const HIDING_WRITES_MAX: usize = 3;
 
 /// The judge's knowledge of a partition that was read.
 pub struct KnownState<'a> {
@@ -105,6 +132,8 @@ pub struct KnownState<'a> {
     pub witness: &'a Partition,
     /// The writes of which other rows of the answer show a part, and that must be seen whole.
     pub seen: Vec<&'a Partition>,
+    /// The page, if it must show each write whole or not at all.
+    pub page: Option<Page<'a>>,
     /// The writes that came after a tombstone's grace.
     pub late: &'a BTreeSet<Key>,
     /// Owners that took part for certain.
@@ -117,19 +146,43 @@ pub struct KnownState<'a> {
 }
 
 impl<'a> KnownState<'a> {
-    /// The writes of which an answer shows a value, except those that may have reached a replica in part.
-    pub fn seen_in(&self, answer: &Partition, copied: &BTreeSet<Key>) -> Vec<&'a Partition> {
-        let rows = answer.rows.keys().map(At::Row).chain([At::Statics]);
-        let values = rows.flat_map(|at| at.shown(&[answer], self.now).into_iter().map(move |value| (at, value)));
-        let values = Vec::from_iter(values.filter(|(_, (_, value))| !copied.contains(&value.key)));
+    /// Demands that a page shows each write whole or not at all, except those that a repair has split.
+    pub fn demand_whole_writes(&mut self, page: Page<'a>) {
+        let rows = page.answer.rows.keys().map(At::Row).chain([At::Statics]);
+        let values = rows.flat_map(|at| at.shown(&[page.answer], self.now).into_iter().map(move |value| (at, value)));
+        let values = Vec::from_iter(values);
         let is_seen =
             |write: &&Partition| values.iter().any(|(at, (register, value))| at.value(write, *register) == Some(value));
-        self.sent
-            .iter()
-            .map(|sent| &sent.delta)
-            .filter(|write| write.rows.len() > 1 || !write.ranges.is_empty())
-            .filter(is_seen)
-            .collect()
+        let whole = self.sent.iter().filter(|sent| !page.split.contains(&sent.mid)).map(|sent| &sent.delta);
+        (self.seen, self.page) = (whole.filter(|write| has_several_parts(write)).filter(is_seen).collect(), Some(page));
+    }
+
+    /// Whether the page can be of a state that has this write. Only such a write explains a value that the page lacks.
+    fn may_be_applied(&self, write: &SentMutation, depth: usize) -> bool {
+        let Some(page) = &self.page else { return true };
+        if page.denied.contains(&write.operation) {
+            return false;
+        }
+        if depth == 0 || page.split.contains(&write.mid) {
+            return true;
+        }
+        let rows = page.answer.rows.keys().chain(write.delta.rows.keys()).filter(|row| (page.has_row)(row));
+        rows.map(At::Row).chain(page.has_statics.then_some(At::Statics)).all(|at| {
+            let shown = at.shown(&[page.answer], self.now);
+            let is_spared = |(register, value): &(Register<'_>, &Lww)| {
+                self.late.contains(&value.key) || !at.hides(&write.delta, *register, value)
+            };
+            let is_explained = |(register, value): (Register<'_>, &Lww)| {
+                let hides = |other: &SentMutation| {
+                    at.hides(&other.delta, register, value) && self.may_be_applied(other, depth - 1)
+                };
+                shown.iter().any(|(other, _)| *other == register)
+                    || page.columns.zip(register).is_some_and(|(columns, id)| !is_named(columns, id))
+                    || has_expired(value, self.latest)
+                    || self.sent.iter().any(hides)
+            };
+            shown.iter().all(is_spared) && at.values(&write.delta).into_iter().all(is_explained)
+        })
     }
 
     /// Judges one row of an answer, or its absence. Answers the operations whose values it shows.
@@ -168,11 +221,16 @@ impl<'a> KnownState<'a> {
     }
 
     /// Whether every read of the row would show a value that `matches`: whichever `need` owners answer, they have one
-    /// that no write so far replaces or deletes.
-    pub fn must_match(&self, at: At<'_>, matches: &dyn Fn(&CellId, &[u8]) -> bool) -> bool {
+    /// that no write so far deletes or replaces. With `may_change`, a write of another value that matches does not count.
+    pub fn must_match(&self, at: At<'_>, matches: &dyn Fn(&CellId, &[u8]) -> bool, may_change: bool) -> bool {
+        let is_match = |register: Register<'_>, value: &Lww| matches!((register, &value.body), (Some(id), Body::Full(bytes)) if matches(id, bytes));
+        let keeps = |write: &Partition, register: Register<'_>| {
+            let is_kept = |(other, value): (Register<'_>, &Lww)| other == register && is_match(register, value);
+            may_change && at.shown(&[write], self.latest).into_iter().any(is_kept)
+        };
         let is_certain = |(register, value): (Register<'_>, &Lww)| {
-            matches!((register, &value.body), (Some(id), Body::Full(bytes)) if matches(id, bytes))
-                && !self.sent.iter().any(|sent| at.hides(&sent.delta, register, value.key))
+            is_match(register, value)
+                && !self.sent.iter().any(|sent| at.hides(&sent.delta, register, value) && !keeps(&sent.delta, register))
         };
         subsets(self.ledgers.len(), self.need).into_iter().all(|subset| {
             let ledgers = subset.iter().map(|index| &self.ledgers[*index].1);
@@ -189,18 +247,18 @@ impl<'a> KnownState<'a> {
         columns: Option<&Columns>,
     ) -> Result<(), String> {
         let is_hidden =
-            |(register, value): &&(Register<'_>, &Lww)| least.iter().any(|part| at.hides(part, *register, value.key));
+            |(register, value): &&(Register<'_>, &Lww)| least.iter().any(|part| at.hides(part, *register, value));
         // A late write may outlive a purged tombstone, but never a newer value.
-        let is_replaced = |register: Register<'_>, key| {
+        let is_replaced = |register: Register<'_>, value: &Lww| {
             at.shown(least, self.latest).into_iter().any(|(other, newer)| {
                 other == register
-                    && newer.key > key
-                    && !self.sent.iter().any(|sent| self.may_hide(&sent.delta, at, (other, newer.key), &[]))
+                    && wins(newer, value)
+                    && !self.sent.iter().any(|sent| self.may_hide(&sent.delta, at, (other, newer), &[]))
             })
         };
         if let Some((register, value)) = shown
             .iter()
-            .filter(|(register, value)| !self.late.contains(&value.key) || is_replaced(*register, value.key))
+            .filter(|(register, value)| !self.late.contains(&value.key) || is_replaced(*register, value))
             .find(is_hidden)
         {
             return Err(format!("{value:?} in {register:?} was replaced or deleted"));
@@ -208,10 +266,10 @@ impl<'a> KnownState<'a> {
         for (register, value) in at.shown(least, self.latest) {
             let is_shown = shown.iter().any(|(other, _)| *other == register);
             let is_wanted = columns.zip(register).is_none_or(|(columns, id)| is_named(columns, id));
-            if is_wanted
-                && !is_shown
-                && !self.sent.iter().any(|sent| self.may_hide(&sent.delta, at, (register, value.key), shown))
-            {
+            let explains = |sent: &SentMutation| {
+                self.may_hide(&sent.delta, at, (register, value), shown) && self.may_be_applied(sent, HIDING_WRITES_MAX)
+            };
+            if is_wanted && !is_shown && !self.sent.iter().any(explains) {
                 return Err(format!("{value:?} in {register:?} is missing"));
             }
         }
@@ -224,10 +282,10 @@ impl<'a> KnownState<'a> {
         &self,
         write: &Partition,
         at: At<'_>,
-        (register, key): (Register<'_>, Key),
+        (register, value): (Register<'_>, &Lww),
         shown: &[(Register<'_>, &Lww)],
     ) -> bool {
-        let Floors { row, collection, cell } = at.floors(write, register);
+        let (key, Floors { row, collection, cell }) = (value.key, at.floors(write, register));
         let column = |register: Register<'_>| register.map(|id| id.column);
         let lowest = shown.iter().map(|(_, value)| value.key).min();
         let elements = shown.iter().filter(|(other, _)| column(*other) == column(register));
@@ -237,23 +295,41 @@ impl<'a> KnownState<'a> {
         hides_only(row, lowest)
             || hides_only(collection, lowest_element)
             || cell >= Some(key)
-            || at.value(write, register).is_some_and(|value| value.key >= key && has_expired(value, self.latest))
+            || at.value(write, register).is_some_and(|other| !wins(value, other) && has_expired(other, self.latest))
     }
+}
+
+fn has_several_parts(write: &Partition) -> bool {
+    write.rows.len() + usize::from(write.statics.is_some()) > 1 || write.floor.is_some() || !write.ranges.is_empty()
+}
+
+/// The writes of which `copy` may have a part, and of which a replica that has taken it and now holds `held` lacks another.
+pub fn split_by<'a>(
+    sent: &'a [SentMutation],
+    copy: &Partition,
+    held: &'a Partition,
+) -> impl Iterator<Item = Dot> + use<'a> {
+    let copied = dates(copy);
+    let is_split = move |write: &Partition| {
+        let Extent { lowest, highest, .. } = write.extent();
+        copied.iter().any(|date| (lowest..=highest).contains(&Some(*date)))
+            && !write.clone().lacking_in(held).is_empty()
+    };
+    sent.iter().filter(move |sent| has_several_parts(&sent.delta) && is_split(&sent.delta)).map(|sent| sent.mid)
 }
 
 /// The keys of the values of `write` that `other` hides.
 pub fn hidden_by(write: &Partition, other: &Partition) -> Vec<Key> {
     let rows = write.rows.keys().map(At::Row).chain([At::Statics]);
-    let values =
-        rows.flat_map(|at| at.values(write).into_iter().map(move |(register, value)| (at, register, value.key)));
-    values.filter(|(at, register, key)| at.hides(other, *register, *key)).map(|(.., key)| key).collect()
+    let values = rows.flat_map(|at| at.values(write).into_iter().map(move |(register, value)| (at, register, value)));
+    values.filter(|(at, register, value)| at.hides(other, *register, value)).map(|(.., value)| value.key).collect()
 }
 
 /// A part of the write `later` that has no effect because of `earlier`, if there is one.
 pub fn lost_to(later: &Partition, earlier: &Partition) -> Option<String> {
     let rows = later.rows.keys().chain(earlier.rows.keys()).map(At::Row);
     rows.chain([At::Statics]).find_map(|at| {
-        let hidden = at.values(later).into_iter().find(|(register, value)| at.hides(earlier, *register, value.key));
+        let hidden = at.values(later).into_iter().find(|(register, value)| at.hides(earlier, *register, value));
         let survives = |(register, value): &(Register<'_>, &Lww)| {
             at.floors(later, *register).highest().is_some_and(|floor| floor < value.key)
         };
@@ -265,14 +341,23 @@ pub fn lost_to(later: &Partition, earlier: &Partition) -> Option<String> {
     })
 }
 
+/// The terms of a write beside its changes.
+#[derive(Clone, Copy)]
+pub struct Asked {
+    /// The client's timestamp for the whole write.
+    pub given: Option<Timestamp>,
+    /// The cluster's timestamp that a logged batch has put into its changes.
+    pub of_batch: Option<Timestamp>,
+    pub has_ttl: bool,
+}
+
 /// Whether a mutation brings these changes and nothing else, all without a date of their own under one date. Lifetimes
-/// are compared only by their presence. `has_ttl` says whether the write as a whole has one. That date must be `given`, if the
-/// client gave one.
-pub fn brings(sent: &SentMutation, changes: &[RowChange], given: Option<Timestamp>, has_ttl: bool) -> bool {
+/// are compared only by their presence.
+pub fn brings(sent: &SentMutation, changes: &[RowChange], asked: Asked) -> bool {
     let brought = comparable(sent.delta.clone());
-    given.map_or_else(|| dates(&brought), |given| vec![given]).into_iter().any(|date| {
+    asked.given.map_or_else(|| dates(&brought), |given| vec![given]).into_iter().any(|date| {
         let mut wanted = Partition::default();
-        changes.iter().for_each(|change| wanted.join(delta_of(change, date, sent.mid, has_ttl)));
+        changes.iter().for_each(|change| wanted.join(delta_of(change, date, sent.mid, asked)));
         comparable(wanted) == brought
     })
 }
@@ -303,10 +388,13 @@ fn comparable(mut delta: Partition) -> Partition {
     delta.pruned()
 }
 
-fn delta_of(change: &RowChange, date: Timestamp, mid: Dot, has_ttl: bool) -> Partition {
+fn delta_of(change: &RowChange, date: Timestamp, mid: Dot, asked: Asked) -> Partition {
+    let is_of_client = change.timestamp.or(asked.given).is_some_and(|given| Some(given) != asked.of_batch);
     let date = change.timestamp.unwrap_or(date);
-    let (key, delete) = (Key::of(date, mid), Key::delete_in(date, mid.epoch()));
-    let exp = (has_ttl || change.ttl.is_some()).then_some(Timestamp::MAX);
+    let key = if is_of_client { Key::of_client(date, mid, None) } else { Key::of(date, mid) };
+    let delete = Key::delete_in(date, mid.epoch());
+    let replaced = if is_of_client { Key::below_writes(date, mid.epoch()) } else { Key::before(date, mid) };
+    let exp = (asked.has_ttl || change.ttl.is_some()).then_some(Timestamp::MAX);
     let row_of = |cells: &[CellChange]| {
         let collection = |column, floor| Row { collections: SortedMap::one(column, floor), ..Row::default() };
         let mut row = Row::default();
@@ -315,7 +403,7 @@ fn delta_of(change: &RowChange, date: Timestamp, mid: Dot, has_ttl: bool) -> Par
                 CellChange::Put { id, value } => Row::of_cell(id, Cell::put(key, exp, value)),
                 CellChange::Delete { id } => Row::of_cell(id, Cell { floor: Some(delete), ..Cell::default() }),
                 CellChange::DeleteElements { column } => collection(column, delete),
-                CellChange::ReplaceElements { column } => collection(column, Key::before(date, mid)),
+                CellChange::ReplaceElements { column } => collection(column, replaced),
             });
         }
         row

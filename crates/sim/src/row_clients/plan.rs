@@ -108,6 +108,11 @@ impl Plan {
             if is_calm || !matches!(operation.command, Command::Members(_) | Command::Alter { .. }) {
                 operation.command = Command::Table { command: command(&mut random), seed: random.next() };
             }
+            // Only a scan at `ALL` repairs.
+            if matches!(operation.command, Command::Table { command: TableCommand::Scan, seed } if seed.is_multiple_of(3))
+            {
+                operation.level = Consistency::All;
+            }
         }
         // Members change once the partitions have become wide.
         for operation in plan.operations.iter_mut().filter(|operation| matches!(operation.command, Command::Members(_)))
@@ -284,6 +289,8 @@ fn is_hunted_with_rows(mutant: Mutant) -> bool {
             | Mutant::SlicesNotReversed
             | Mutant::ScanSkipsRestOfPartition
             | Mutant::ScanSkipsWidePartition
+            | Mutant::ScanRepairsFirstPage
+            | Mutant::ClientsTieById
             | Mutant::ReplacementDeletesItself
             | Mutant::LastChangeLost
             | Mutant::OwnTimestampCapped

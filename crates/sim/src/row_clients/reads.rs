@@ -5,7 +5,7 @@ use super::{
     CoordinatorAnswer, CoordinatorResult, EVENTS, Request, RowClients,
     changes::Target,
     failed,
-    model::{At, KnownState},
+    model::{At, KnownState, Page},
     options::PageOptions,
     table,
 };
@@ -130,6 +130,7 @@ impl<S> OperationState<S> {
             sealed_tombstones: if expectation.is_void { none } else { &expectation.sealed_tombstones },
             promised: if self.is_of_quorum(world) { &expectation.promised } else { none },
             seen: Vec::new(),
+            page: None,
             late: &state.late.keys,
             need: if is_known { self.owners_met.min(owners.len()) } else { 0 },
             sent: &state.mutations,
@@ -311,9 +312,11 @@ impl RowClients {
         };
         let none = Partition::default();
         let mut truth = going.known(world, (expectation, state), &none, covered.now);
-        // A replica that has lost data, or whose owners have changed, may have a part of any write.
-        if truth.need > 0 {
-            truth.seen = truth.seen_in(answer, &state.copied);
+        // A fallback, and a replica that has lost data, may have a part of any write.
+        if going.owners_met > 0 && !expectation.is_void {
+            let Covered { has_row, has_statics, columns, .. } = *covered;
+            let (split, denied) = (&state.split, &self.writes.denied);
+            truth.demand_whole_writes(Page { answer, has_row, has_statics, columns, split, denied });
         }
         let rows: BTreeSet<&ClusteringKey> = state.sent.rows.keys().chain(answer.rows.keys()).collect();
         let rows = rows.into_iter().filter(|row| (covered.has_row)(row)).map(At::Row);
@@ -414,10 +417,31 @@ impl RowClients {
             let has_statics = selection.has_statics && from.is_some() && (next.is_none() || is_begun);
             let covered = Covered { has_row: &has_row, has_statics, columns: None, now: page.visible_at };
             self.judge_partition(world, going, expectation, answer, &covered)
+                .and_then(|()| judge_repair(world, going, expectation, answer, page.visible_at))
                 .map_err(|why| format!("{key:?}: {why}"))?;
         }
         Ok(())
     }
+}
+
+/// Checks that a scan at `ALL` has left each owner with the rows that it shows of a partition.
+fn judge_repair(
+    world: &World,
+    going: &OperationState<ScanSelection>,
+    expectation: &Expectation,
+    answer: &Partition,
+    now: Timestamp,
+) -> Result<(), String> {
+    let repairs =
+        going.request.level == Consistency::All && going.is_repair_blocking && going.request.is_repair_blocking(world);
+    let Some(state) = world.oracle.keys.get(&expectation.key).filter(|_| repairs) else { return Ok(()) };
+    let none = Partition::default();
+    if going.known(world, (expectation, state), &none, now).need < expectation.ledgers.len() {
+        return Ok(());
+    }
+    let lacks = |owner: &usize| !state.includes_unexpired(state.ever.get(owner).unwrap_or(&none), answer);
+    let behind = expectation.ledgers.iter().map(|(owner, _)| *owner).find(lacks);
+    behind.map_or(Ok(()), |owner| Err(format!("n{} was not repaired with {answer:?}", owner + 1)))
 }
 
 /// Whether a read that begins at `bound` comes to a row.

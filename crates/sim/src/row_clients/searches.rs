@@ -157,7 +157,7 @@ fn judge(world: &World, going: &OperationState<Selection>, page: &SearchAnswer) 
         };
         for (at, place) in places {
             let candidate = place.at(decorated(key).token);
-            if is_covered(&candidate) && known.must_match(at, &matches) {
+            if is_covered(&candidate) && known.must_match(at, &matches, true) {
                 page.candidates.binary_search(&candidate).map_err(|_| format!("it lacks {place:?}, which matches"))?;
                 required += 1;
             }

@@ -207,10 +207,13 @@ fn judge(
         let (key, known) = (&expectation.key.1, going.known(world, (expectation, state), &none, now));
         for row in state.sent.rows.keys() {
             let place = |id: &CellId, value: &[u8]| selection.place(key, row, id, value).filter(is_covered);
-            if known.must_match(At::Row(row), &|id, value| place(id, value).is_some()) {
+            if known.must_match(At::Row(row), &|id, value| place(id, value).is_some(), false) {
                 required += 1;
-                if !known.must_match(At::Row(row), &|id, value| place(id, value).is_some_and(|it| found.contains(&it)))
-                {
+                if !known.must_match(
+                    At::Row(row),
+                    &|id, value| place(id, value).is_some_and(|it| found.contains(&it)),
+                    false,
+                ) {
                     return Err(format!("it lacks {row:?} of {key:?}"));
                 }
             }

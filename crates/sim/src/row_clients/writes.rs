@@ -6,13 +6,14 @@ use super::{
     failed, model, table,
 };
 use crate::{
-    oracle::{KeyId, SentMutation},
+    levels::Demands,
+    oracle::{KeyId, SentMutation, is_strict_quorum},
     time::{WALL_START, stamp},
     world::World,
 };
 use kula_clock::Random;
 use kula_coordinator::{Applied, Change, ClientDate, CoordinatorError, KeyWrite, WriteAnswer, machine::Event};
-use kula_cql::modify::PartitionWrite;
+use kula_cql::{batch_log::Fixed, modify::PartitionWrite};
 use kula_lattice::Partition;
 use kula_types::Timestamp;
 use std::{
@@ -22,6 +23,9 @@ use std::{
 
 /// Microseconds by which the clocks of the clients' machines are off.
 const CLOCKS_OFF: [i64; 5] = [0, -3_000_000, 2_000_000, -40_000, 0];
+/// A client whose clock advances in steps of so many microseconds, so that its writes have equal timestamps.
+const LOADER: usize = 0;
+const LOADER_TICK: i64 = 4_000_000;
 /// Timestamps that are no time of the run: tiny ones, milliseconds, the year 5000, nanoseconds, and both ends.
 const ARBITRARY: [i64; 8] =
     [i64::MIN + 1, -1, 5, 6, WALL_START / 1_000, 95_617_584_000_000_000, WALL_START * 1_000, i64::MAX];
@@ -34,8 +38,7 @@ pub(super) struct Wanted {
     pub write: PartitionWrite,
     pub date: Option<ClientDate>,
     pub ttl: Option<Duration>,
-    /// The epoch that a logged batch has fixed.
-    pub epoch: Option<u32>,
+    pub of_batch: Option<Fixed>,
 }
 
 /// A write under way.
@@ -50,6 +53,7 @@ struct OperationState {
     owners: usize,
     /// Number of writes to the key that were acknowledged when it began.
     after: usize,
+    demands: Option<Demands>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -64,6 +68,7 @@ struct Acknowledged {
     operation: usize,
     delta: Partition,
     owners_met: usize,
+    is_of_quorum: bool,
 }
 
 #[derive(Default)]
@@ -108,6 +113,7 @@ impl Wanted {
 impl RowClients {
     pub(super) fn write_some(&mut self, world: &mut World, request: Request, client: usize, random: &mut Random) {
         let wall = WALL_START + i64::try_from(world.now).unwrap_or(0) + CLOCKS_OFF[client % CLOCKS_OFF.len()];
+        let wall = if client == LOADER { wall - wall % LOADER_TICK } else { wall };
         let target = Target::any(random).of(&world.plan);
         let changes = target.changes(&table(world, EVENTS), request.number, random.percent(10).then_some(wall), random);
         let date = match random.below(20) {
@@ -116,7 +122,7 @@ impl RowClients {
             _ => Some(ClientDate::OfRequest(stamp(wall))),
         };
         let write = PartitionWrite { table: table(world, EVENTS), key: target.key, changes };
-        self.write(world, request, Wanted { write, date, ttl: lifetime(random), epoch: None });
+        self.write(world, request, Wanted { write, date, ttl: lifetime(random), of_batch: None });
     }
 
     /// Writes to a narrow partition, because a delete far ahead would leave nothing to judge in a wide one.
@@ -128,7 +134,7 @@ impl RowClients {
         changes[0].timestamp = date.is_none().then_some(given);
         world.trace.count("writes with arbitrary timestamps");
         let write = PartitionWrite { table: table(world, EVENTS), key: target.key, changes };
-        self.write(world, request, Wanted { write, date, ttl: lifetime(random), epoch: None });
+        self.write(world, request, Wanted { write, date, ttl: lifetime(random), of_batch: None });
     }
 
     pub(super) fn repeat(&mut self, world: &mut World, machine: usize, random: &mut Random) {
@@ -146,7 +152,7 @@ impl RowClients {
 
     fn send(&mut self, world: &mut World, request: Request, wanted: Wanted, kind: Try) {
         let Request { number, machine, level: consistency, .. } = request;
-        let Wanted { write: PartitionWrite { table, key, changes }, date: timestamp, ttl, epoch } = wanted.clone();
+        let Wanted { write: PartitionWrite { table, key, changes }, date: timestamp, ttl, of_batch } = wanted.clone();
         world.trace.line(world.now, || {
             format!("op {number}: write {key:?} at n{}, {consistency:?}, {timestamp:?}: {changes:?}", machine + 1)
         });
@@ -160,13 +166,15 @@ impl RowClients {
             owners_met: request.owners_met(world),
             owners: world.owners(machine, table.id, &key).len(),
             after: self.writes.acknowledged.get(&wanted.key()).map_or(0, Vec::len),
+            demands: world.demands(machine, &key, consistency).filter(|_| !table.is_internal()),
             wanted,
         };
         self.writes.going.insert(number, going);
         let (reply, change) = (self.reply(number, CoordinatorAnswer::Write), Change::Rows(changes));
         request.hand_over(world, Some(&key.clone()), |submitted, deadline| {
             let mut write = KeyWrite::new(table, key, change, consistency, deadline, reply);
-            (write.timestamp, write.ttl, write.epoch) = (timestamp, ttl, epoch);
+            (write.timestamp, write.ttl) = (timestamp, ttl);
+            (write.batch_timestamp, write.epoch) = of_batch.map_or((None, None), |it| (Some(it.date), it.epoch));
             Event::Write { write, submitted }
         });
     }
@@ -202,6 +210,9 @@ impl RowClients {
         world.trace.line(world.now, || format!("op {number}: ok"));
         let owners = world.owners(machine, key.0, &key.1);
         world.oracle.acked_at(number, &key, &owners, going.need, (world.plan.mode, level));
+        if let Some(demands) = world.demands(machine, &key.1, level).filter(|now| going.demands.as_ref() == Some(now)) {
+            demands.judge_write(&mut world.oracle, number, &key);
+        }
         if mutations_of(world, &key, number).count() > 1 && going.kind == Try::First {
             world.trace.count("row writes raised");
         }
@@ -216,16 +227,19 @@ impl RowClients {
     /// A write with the cluster's timestamp takes effect over all that a replica of its own acknowledged before it began.
     fn follow(&mut self, world: &mut World, going: OperationState, delta: Partition) {
         let (operation, owners_met) = (going.request.number, going.owners_met);
+        let is_of_quorum = owners_met > 0 && is_strict_quorum(world.plan.mode, going.request.level);
         let acknowledged = self.writes.acknowledged.entry(going.wanted.key()).or_default();
         let before = acknowledged.iter().take(going.after).filter(|_| !going.wanted.has_own_dates());
-        for earlier in before.filter(|earlier| earlier.owners_met + owners_met > going.owners) {
+        let is_met =
+            |it: &&Acknowledged| it.owners_met + owners_met > going.owners || (it.is_of_quorum && is_of_quorum);
+        for earlier in before.filter(is_met) {
             let unpurged = world.oracle.keys[&going.wanted.key()].unpurged_of(&earlier.delta);
             if let Some(why) = model::lost_to(&delta, &unpurged) {
                 let earlier = earlier.operation;
                 world.oracle.violated(format!("write {operation} began after {earlier} was acknowledged, and {why}"));
             }
         }
-        acknowledged.push(Acknowledged { operation, delta, owners_met });
+        acknowledged.push(Acknowledged { operation, delta, owners_met, is_of_quorum });
         if going.wanted.is_of_driver() && going.kind == Try::First {
             self.writes.repeatable.push((going.request, going.wanted));
         }
@@ -240,14 +254,16 @@ fn is_epoch_overtaken(world: &World, OperationState { request, wanted, .. }: &Op
         // Fallbacks refuse an old epoch before the fence.
         if request.owners_met(world) == 0 { seal.opened } else { seal.fenced }
     });
-    wanted.epoch.zip(horizon).is_some_and(|(epoch, horizon)| epoch < horizon.epoch)
+    wanted.of_batch.and_then(|it| it.epoch).zip(horizon).is_some_and(|(epoch, horizon)| epoch < horizon.epoch)
 }
 
 /// The mistake in the mutations that were sent for a write, if there is one.
 fn wrong_mutation(world: &World, going: &OperationState) -> Option<String> {
-    let Wanted { write, ttl, .. } = &going.wanted;
+    let Wanted { write, ttl, of_batch, .. } = &going.wanted;
     let mut sent = mutations_of(world, &going.wanted.key(), going.request.number);
-    let wrong = sent.find(|sent| !model::brings(sent, &write.changes, going.wanted.given(), ttl.is_some()))?;
+    let asked =
+        model::Asked { given: going.wanted.given(), of_batch: of_batch.map(|it| it.date), has_ttl: ttl.is_some() };
+    let wrong = sent.find(|sent| !model::brings(sent, &write.changes, asked))?;
     Some(format!("was sent with other changes than its client's: {:?} for {:?}", wrong.delta, write.changes))
 }
 
