@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures whether nodes stay within their means: mixed overload, a large row, a crowd of logins (bench/README.md)."""
+"""Measures whether nodes stay within their means: under overload, bursts, a large row and logins (bench/README.md)."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ import itertools
 import json
 import os
 import random
+import selectors
 import ssl
 import struct
 import subprocess
@@ -21,7 +22,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager, suppress
 from functools import partial
 
-from indexes import EXECUTE, QUORUM, Refused, Server, listed, number, sized
+from indexes import ERROR, EXECUTE, QUERY, QUORUM, Refused, Server, listed, number, sized
 from nodes import PORTS, Node, loopback_bytes, wait_for
 from scale import cluster, run_part
 
@@ -35,6 +36,9 @@ VECTORS, DIMENSIONS = 20_000, 128
 WHOLE = "collection_count(m)"
 LOADED = "kula_load.blobs"
 SMALL_ROW = "SELECT name FROM kula_load.wide WHERE k = 0"
+# The reads, the connections and the client addresses of each burst.
+BURSTS = [(100_000, 400, 4), (1_000_000, 250, 1), (1_000_000, 1_000, 4), (1_000_000, 3_000, 3_000)]
+OVERLOADED = 0x1001
 # Protocol, operation and options of the loads that run at once.
 OVERLOADS = [
     ("cql", "mixed --keys 20000 --connections 120 --pipeline 64"),
@@ -267,6 +271,63 @@ def overload(options: argparse.Namespace) -> None:
         print("the accounts are idle again")
 
 
+def all_at_once(servers: list[Server], reads: int) -> Counter[str]:
+    """Sends each connection its part of the reads as fast as it takes them, and counts the answers by their kind."""
+    each, counts, selector = -(-reads // len(servers)), Counter[str](), selectors.DefaultSelector()
+    texts = (f"SELECT name FROM kula_load.wide WHERE k = {key}" for key in range(each))
+    bodies = (sized(text.encode()) + QUORUM + b"\0" for text in texts)
+    frames = b"".join(struct.pack(">BBhBi", 4, 0, key, QUERY, len(body)) + body for key, body in enumerate(bodies))
+    unsent, received = [memoryview(frames)] * len(servers), [b""] * len(servers)
+    for at, server in enumerate(servers):
+        server.socket.setblocking(False)
+        selector.register(server.socket, selectors.EVENT_READ | selectors.EVENT_WRITE, at)
+    while counts.total() < each * len(servers):
+        ready = selector.select(60)
+        if not ready:
+            raise TimeoutError(f"no answer for a minute, after {counts}")
+        for key, events in ready:
+            at, socket = key.data, servers[key.data].socket
+            if events & selectors.EVENT_WRITE:
+                unsent[at] = unsent[at][socket.send(unsent[at]) :]
+                if not unsent[at]:
+                    selector.modify(socket, selectors.EVENT_READ, at)
+            if events & selectors.EVENT_READ:
+                more = socket.recv(1 << 20)
+                if not more:
+                    raise ConnectionError(f"a connection was closed, after {counts}")
+                received[at] = count_answers(received[at] + more, counts)
+    return counts
+
+
+def count_answers(received: bytes, counts: Counter[str]) -> bytes:
+    """Returns the bytes after the last whole frame."""
+    at = 0
+    while len(received) >= (end := at + 9 + int.from_bytes(received[at + 5 : at + 9], "big")):
+        code = int.from_bytes(received[at + 9 : at + 13], "big") if received[at + 4] == ERROR else None
+        counts["result" if code is None else "overloaded" if code == OVERLOADED else f"error {code:#x}"] += 1
+        at = end
+    return received[at:]
+
+
+def bursts(options: argparse.Namespace) -> None:
+    for reads, connections, addresses in BURSTS[: 2 if options.short else None]:
+        with ExitStack() as stack:
+            nodes = cluster(stack, options, 3, "node.memory=256MiB", "listen.connections_per_client=256")
+            with_large_row(nodes, 0)
+            sources = (f"127.96.{n % addresses // 250}.{n % addresses % 250 + 1}" for n in range(connections))
+            servers = [Server(nodes[0].host, nodes[0].pid, source) for source in sources]
+            status: list[Callable[[], object]] = [partial(nodes[0].get, "/v1/status")]
+            began = time.monotonic()
+            with repeated({"light reads": polite(nodes[:1]), "status": status}, 0.1) as others:
+                counts = all_at_once(servers, reads // 10 if options.short else reads)
+            peak, seconds = nodes[0].mebibytes("VmHWM"), time.monotonic() - began
+            print(f"{counts.total():,} reads from {addresses:,} addresses: {seconds:.0f} s, at most {peak:.0f} MiB")
+            show(counts + others)
+            for server in servers:
+                server.input.close()
+                server.socket.close()
+
+
 def logins(options: argparse.Namespace) -> None:
     prefix = options.address.rpartition(".")[0]
     host, password = f"{prefix}.1", "of a benchmark"
@@ -319,13 +380,13 @@ def logins(options: argparse.Namespace) -> None:
 
 
 def main() -> None:
-    parts = {part.__name__: part for part in [overload, row, logins]}
+    parts = {part.__name__: part for part in [overload, bursts, row, logins]}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binary", type=os.path.realpath)
     parser.add_argument("part", choices=parts)
     parser.add_argument("--address", default="127.94.0.1", help="on loopback; nodes take the first ones of its /24")
     parser.add_argument("--seconds", type=int, help="length of the load, or of the wait for the logins")
-    parser.add_argument("--short", action="store_true", help="overload or row in about a minute")
+    parser.add_argument("--short", action="store_true", help="any part but logins in about a minute")
     run_part(parser, parts)
 
 
