@@ -317,20 +317,22 @@ impl Sstable {
         // The next block may have more of the slice.
         let reaches_on = |walk: &Walk| walk.below().is_none_or(|below| below < end.as_slice());
         let mut rows = RowsBuilder::default();
-        let mut more = take_rows(&block, &segment, slice, &mut rows).map_err(|why| walk.damaged(why))?;
-        if more && slice.from != Bound::Unbounded {
+        // One row beyond the limit shows `SlicePage::trim` that the slice goes on.
+        let rows_max = if limit.is_reverse { usize::MAX } else { limit.rows.saturating_add(1) };
+        let mut rest = take_rows(&block, &segment, slice, rows_max, &mut rows).map_err(|why| walk.damaged(why))?;
+        if rest == Rest::InNextBlock && slice.from != Bound::Unbounded {
             let mut start = Vec::new();
             put_slice_start(&mut start, &position, &slice.from);
             // The slice begins in a later block than the header: skip the blocks between them.
             if walk.below().is_some_and(|below| below <= start.as_slice()) {
                 walk = Walk::seek(self, &start, may_wait)?;
                 block = walk.block_for(sought)?;
-                more = take_continued(&block, key, slice, &mut partition.ranges, &mut rows)
+                rest = take_continued(&block, key, slice, rows_max, &mut partition.ranges, &mut rows)
                     .map_err(|why| walk.damaged(why))?;
             }
         }
         let mut size = PageSize::default();
-        while more && reaches_on(&walk) {
+        while rest == Rest::InNextBlock && reaches_on(&walk) {
             size = PageSize {
                 rows: rows.len(),
                 row_bytes: rows.page_bytes(),
@@ -349,8 +351,11 @@ impl Sstable {
             }
             walk.advance_within_partition()?;
             block = walk.block_for(sought)?;
-            more = take_continued(&block, key, slice, &mut partition.ranges, &mut rows)
+            rest = take_continued(&block, key, slice, rows_max, &mut partition.ranges, &mut rows)
                 .map_err(|why| walk.damaged(why))?;
+        }
+        if let (Rest::InThisBlock, Some(last)) = (rest, rows.last_key()) {
+            covers.to = Bound::Included(ClusteringKey::copy_from(last));
         }
         partition.rows = rows.finish().ok_or_else(|| walk.damaged(DamageKind::Order))?;
         partition.ranges = partition.ranges.clip(&covers);
@@ -410,33 +415,46 @@ pub(super) fn read_header(block: &Bytes, segment: &Segment) -> Result<Partition,
     Ok(partition)
 }
 
-/// Adds the rows of the segment that are in the slice. Returns whether the slice may go on in the next block.
+/// The place of a slice's further rows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Rest {
+    None,
+    InThisBlock,
+    InNextBlock,
+}
+
+/// Adds the rows of the segment that are in the slice, until `rows` has `rows_max`.
 pub(super) fn take_rows(
     block: &Bytes,
     segment: &Segment,
     slice: &Slice,
+    rows_max: usize,
     rows: &mut RowsBuilder,
-) -> Result<bool, DamageKind> {
-    let (mut taken, mut past_end) = (None::<Range<usize>>, false);
-    for row in segment.rows() {
+) -> Result<Rest, DamageKind> {
+    let (mut found, mut taken, mut room) = (segment.rows(), None::<Range<usize>>, rows_max.saturating_sub(rows.len()));
+    let mut rest = if segment.continues { Rest::InNextBlock } else { Rest::None };
+    // `RowsBuilder::finish` refuses taken rows that are out of order.
+    while let Some(row) = found.next_in_any_order() {
         let row = row?;
         match side(slice, row.clustering) {
-            Ordering::Less => {}
-            Ordering::Equal if slice.to == Bound::Unbounded => {
+            Ordering::Less => continue,
+            Ordering::Greater => rest = Rest::None,
+            Ordering::Equal if room == 0 => rest = Rest::InThisBlock,
+            // A row has at least one byte, so all others fit.
+            Ordering::Equal if taken.is_none() && slice.to == Bound::Unbounded && room >= block.len() => {
                 taken = Some(row.whole.start..segment.rows_extent().end);
-                break;
             }
-            Ordering::Equal => taken = Some(taken.map_or(row.whole.start, |taken| taken.start)..row.whole.end),
-            Ordering::Greater => {
-                past_end = true;
-                break;
+            Ordering::Equal => {
+                (taken, room) = (Some(taken.map_or(row.whole.start, |taken| taken.start)..row.whole.end), room - 1);
+                continue;
             }
         }
+        break;
     }
     if let Some(taken) = taken {
         copy_rows(block, taken, own, rows)?;
     }
-    Ok(segment.continues && !past_end)
+    Ok(rest)
 }
 
 /// Like `take_rows`, for a block that must begin with the continuation of the partition. Adds its range floors too.
@@ -444,15 +462,16 @@ fn take_continued(
     block: &Bytes,
     key: &DecoratedKey,
     slice: &Slice,
+    rows_max: usize,
     ranges: &mut RangeFloors,
     rows: &mut RowsBuilder,
-) -> Result<bool, DamageKind> {
+) -> Result<Rest, DamageKind> {
     let segment = Block::parse(block)?.segment(0)?;
     if (segment.token, segment.key, segment.start) != (key.token, key.key.as_bytes(), false) {
         return Err(DamageKind::Order);
     }
     ranges.join(read_header(block, &segment)?.ranges);
-    take_rows(block, &segment, slice, rows)
+    take_rows(block, &segment, slice, rows_max, rows)
 }
 
 /// Adds the successive rows in a part of a block. Those that cannot stay encoded are decoded from what `keep` makes of their part.

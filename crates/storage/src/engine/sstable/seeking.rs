@@ -61,7 +61,7 @@ impl Sstable {
                     take_slices(&block, &segment, slices.within(&read), &mut rows).map_err(damaged)?;
                     ranges = slices.ranges_of(&ranges, &read);
                 }
-                None => drop(take_rows(&block, &segment, &read, &mut rows).map_err(damaged)?),
+                None => drop(take_rows(&block, &segment, &read, usize::MAX, &mut rows).map_err(damaged)?),
             }
             parts.push(rows, ranges);
             if parts.is_full() {
