@@ -364,7 +364,7 @@ impl Coordinators {
     /// Hands a write to the coordinator of its key. The write's reply carries the answer or the refusal.
     #[doc(hidden)]
     pub fn write_key(&self, write: KeyWrite) {
-        let message = submitted::Write { at: self.clock.mono(), write };
+        let message = submitted::Write { at: self.clock.mono(), write: Box::new(write) };
         if let Err(refused) = self.handle_of(&message.write.key).try_tell(message) {
             refused.message.write.reply.send(Err(refusal(refused.error)));
         }
@@ -648,7 +648,7 @@ impl Handler<submitted::Read> for CoordinatorActor {
                 }
             };
         }
-        self.step(Event::Read { read: *read, submitted: at }, ctx);
+        self.step(Event::Read { read, submitted: at }, ctx);
     }
 }
 

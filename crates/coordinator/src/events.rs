@@ -105,11 +105,11 @@ impl From<Result<Result<Kept, HandoffError>, Lost>> for HintAnswer {
 #[derive(Debug)]
 pub enum Event {
     Write {
-        write: KeyWrite,
+        write: Box<KeyWrite>,
         submitted: Mono,
     },
     Read {
-        read: KeyRead,
+        read: Box<KeyRead>,
         submitted: Mono,
     },
     Scan {

@@ -447,12 +447,12 @@ impl Coordinator {
     /// Returns the request's number and its effects. A deadline of zero stands for `DEADLINE` from now.
     pub fn write(&mut self, mut write: KeyWrite) -> (u64, Vec<Effect>) {
         write.deadline = self.deadline(write.deadline);
-        self.begin(|now| Event::Write { write, submitted: now })
+        self.begin(|now| Event::Write { write: Box::new(write), submitted: now })
     }
 
     pub fn read(&mut self, mut read: KeyRead) -> (u64, Vec<Effect>) {
         read.deadline = self.deadline(read.deadline);
-        self.begin(|now| Event::Read { read, submitted: now })
+        self.begin(|now| Event::Read { read: Box::new(read), submitted: now })
     }
 
     pub fn scan(&mut self, mut scan: KeysScan) -> (u64, Vec<Effect>) {

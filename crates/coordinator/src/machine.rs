@@ -270,7 +270,7 @@ impl Machine {
         }
     }
 
-    fn begin_write(&mut self, view: &View<'_>, write: KeyWrite, submitted: Mono, effects: &mut Vec<Effect>) {
+    fn begin_write(&mut self, view: &View<'_>, write: Box<KeyWrite>, submitted: Mono, effects: &mut Vec<Effect>) {
         let times = Times::new(view.now, submitted, write.deadline);
         let leaving = view.ring.has_handed_over(view.me).then_some(crate::CoordinatorError::Stopping);
         match leaving.or_else(|| self.overload(times, Demand::Write(&write)).map(Into::into)) {
@@ -280,18 +280,18 @@ impl Machine {
             }
             None => {
                 let request = self.next_request();
-                self.turn(view, request, None, effects, |turn| crate::write::begin(turn, write, times));
+                self.turn(view, request, None, effects, |turn| crate::write::begin(turn, *write, times));
             }
         }
     }
 
-    fn begin_read(&mut self, view: &View<'_>, read: KeyRead, submitted: Mono, effects: &mut Vec<Effect>) {
+    fn begin_read(&mut self, view: &View<'_>, read: Box<KeyRead>, submitted: Mono, effects: &mut Vec<Effect>) {
         let times = Times::new(view.now, submitted, read.deadline);
         match self.overload(times, Demand::Read) {
             Some(overload) => effects.push(Effect::refuse_read(read.form, times.timing(view.now), overload.into())),
             None => {
                 let request = self.next_request();
-                self.turn(view, request, None, effects, |turn| crate::read::begin(turn, read, times));
+                self.turn(view, request, None, effects, |turn| crate::read::begin(turn, *read, times));
             }
         }
     }

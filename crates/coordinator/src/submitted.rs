@@ -7,14 +7,15 @@ use kula_types::Mono;
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Write {
-    pub write: messages::KeyWrite,
+    /// The box saves several copies of the request on its way to the machine.
+    pub write: Box<messages::KeyWrite>,
     pub at: Mono,
 }
 
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Read {
-    /// The box saves several copies of the request on its way through the mailbox.
+    /// As in `Write`.
     pub read: Box<messages::KeyRead>,
     pub at: Mono,
 }

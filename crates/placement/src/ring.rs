@@ -461,7 +461,7 @@ impl Ring {
 
     /// The owners of a token in a phase with one set of them.
     fn owners_at(&self, settings: &KeyspaceSettings, token: Token, phase: Phase) -> Vec<NodeId> {
-        let mut owners = Vec::new();
+        let mut owners = Vec::with_capacity(settings.rf as usize);
         let (circles, phase) = self.placement(self.partition(token), phase);
         for (ordinal, circle) in circles.iter().enumerate() {
             let partition = self.partition_in(ordinal, token) as usize;

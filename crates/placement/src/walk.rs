@@ -21,6 +21,8 @@ pub(crate) struct Circle {
     /// The first nodes of each partition's walk, one partition after the other. Made when a request first needs it,
     /// because most rings that a node sees are only steps of a plan.
     table: OnceLock<Vec<u16>>,
+    /// The same for `Strategy::Simple`.
+    simple_table: OnceLock<Vec<u16>>,
 }
 
 const NO_RACK: u16 = u16::MAX;
@@ -42,7 +44,7 @@ impl Circle {
             }
         }
         let racks = numbers.len();
-        Circle { owners, rack_of, racks, nodes, table: OnceLock::new() }
+        Circle { owners, rack_of, racks, nodes, table: OnceLock::new(), simple_table: OnceLock::new() }
     }
 
     /// Number of nodes that own a token here.
@@ -75,20 +77,25 @@ impl Circle {
         }
     }
 
-    /// The same as `walk_by`, from a table if few nodes are wanted and racks count.
+    /// The same as `walk_by`, from a table if few nodes are wanted.
     pub(crate) fn first(&self, strategy: Strategy, partition: usize, want: usize) -> Cow<'_, [u16]> {
         let (want, width) = (want.min(self.nodes), TABLE_WIDTH.min(self.nodes));
-        if want > width || strategy == Strategy::Simple {
+        if want > width {
             return Cow::Owned(self.walk_by(strategy, partition, want));
         }
-        let table = self.table.get_or_init(|| {
-            let (mut walker, mut table) = (Walker::default(), Vec::with_capacity(self.owners.len() * width));
-            for partition in 0..self.owners.len() {
-                walker.walk(&self.owners, &self.rack_of, self.racks, partition, width);
-                table.extend_from_slice(&walker.found[..width]);
-            }
-            table
-        });
+        let table = match strategy {
+            Strategy::Simple => self
+                .simple_table
+                .get_or_init(|| (0..self.owners.len()).flat_map(|at| self.walk_by(strategy, at, width)).collect()),
+            Strategy::NetworkTopology => self.table.get_or_init(|| {
+                let (mut walker, mut table) = (Walker::default(), Vec::with_capacity(self.owners.len() * width));
+                for partition in 0..self.owners.len() {
+                    walker.walk(&self.owners, &self.rack_of, self.racks, partition, width);
+                    table.extend_from_slice(&walker.found[..width]);
+                }
+                table
+            }),
+        };
         Cow::Borrowed(&table[partition * width..][..want])
     }
 }

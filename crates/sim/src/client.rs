@@ -367,7 +367,7 @@ impl Clients {
             let deadline = now.after(Duration::from_micros(within));
             let write =
                 Write { target, change, context, timestamp, ttl, idempotency_key, consistency: level, deadline, reply };
-            Some(Event::Write { write: translator.write(write)?, submitted: now })
+            Some(Event::Write { write: Box::new(translator.write(write)?), submitted: now })
         });
     }
 
@@ -404,7 +404,7 @@ impl Clients {
         self.hand_over(world, index, machine, Some(&key), move |translator, now| {
             let deadline = now.after(Duration::from_micros(within));
             let read = Read { target, context, resolve_lww: false, consistency: level, deadline, reply };
-            Some(Event::Read { read: translator.read(read)?, submitted: now })
+            Some(Event::Read { read: Box::new(translator.read(read)?), submitted: now })
         });
     }
 

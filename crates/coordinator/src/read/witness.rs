@@ -60,7 +60,8 @@ mod tests {
         }
         let read = KeyRead { deadline: coordinator.now.after(Duration::from_secs(5)), ..get("lww", "k") };
         let read = KeyRead { monotonic: Some(Monotonic::including(witness.map(node))), ..read };
-        let mut effects = VecDeque::from(coordinator.step(Event::Read { read, submitted: coordinator.now }));
+        let mut effects =
+            VecDeque::from(coordinator.step(Event::Read { read: Box::new(read), submitted: coordinator.now }));
         // A hedge asks the remaining node, so the level can be met without the witness.
         coordinator.advance(Duration::from_secs(2));
         effects.extend(coordinator.wake());

@@ -243,7 +243,7 @@ impl Gathered {
     /// Whether all slices that are left lie within this one.
     pub(crate) fn lies_within(&self, hull: &Slice) -> bool {
         let is_within = |slice: &Slice| slice == hull || slice.common(hull) == *slice;
-        self.rest.front().into_iter().chain(self.rest.back()).all(is_within)
+        self.rest.front().is_none_or(is_within) && (self.rest.len() < 2 || self.rest.back().is_none_or(is_within))
     }
 
     /// Whether this page is sure to be the last one, and to fit.

@@ -117,7 +117,7 @@ impl World {
         let take =
             |effect| if let Effect::AnswerRows { answer, .. } = effect { Ok(answer) } else { Err(Box::new(effect)) };
         let read = KeyRead { columns: self.columns.clone(), ..read };
-        self.serve(Event::Read { read, submitted }, take).map(|it| it.page)
+        self.serve(Event::Read { read: Box::new(read), submitted }, take).map(|it| it.page)
     }
 
     /// As `page`, but over all partitions.
@@ -418,7 +418,7 @@ fn one_row_and_the_static_cells_alone_take_one_answer_and_a_digest() {
             RowSelection { slices, is_reverse: false, from: None, rows_max: 9, bytes_max: 9, has_statics: true };
         let form = ReadForm::Rows(selection, Reply::ignored());
         let read = KeyRead::new(wide_table(), key("k"), form, Consistency::Quorum, Mono::from_millis(9_000));
-        let effects = world.coordinator.step(Event::Read { read, submitted: Mono::default() });
+        let effects = world.coordinator.step(Event::Read { read: Box::new(read), submitted: Mono::default() });
         let wanted = effects.iter().filter_map(|effect| match effect {
             Effect::Send { op: ReplicaOp::Read(ReplicaRead { wanted, .. }), .. } => Some(format!("{wanted:?}")),
             _ => None,

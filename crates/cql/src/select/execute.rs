@@ -95,15 +95,7 @@ impl Plan {
         };
         let key_count = if let Partitions::Named(keys) = &partitions { keys.len() } else { 1 };
         check_count(key_count.saturating_mul(slices.len()))?;
-        let new_page = || {
-            let mut page = Collector::new(self, request.clone(), before.as_ref(), key_count > 1)?;
-            (page.budget.may_end_early, page.budget.bytes_max) = (reader.takes_short_pages(), reader.page_bytes_max());
-            if !matches!(self.grouping, Grouping::None) && reader.limits_tombstones() {
-                page.budget.counted_rows =
-                    Some(request.page_size.filter(|size| *size > 0).map_or(READ_ROWS_MAX, |size| size as usize));
-            }
-            Ok::<_, Refusal>(page)
-        };
+        let new_page = || Collector::new(self, request.clone(), before.as_ref(), key_count > 1);
         let mut page = new_page()?;
         if !matches!(self.table.source, Source::Virtual) {
             let extent =
@@ -114,6 +106,11 @@ impl Plan {
             Execution { plan: self, rows: Rows::open(self, reader, context).await?, slices: &slices, context };
         execution.rows.is_too_wide.set(before.as_ref().is_some_and(|before| before.is_too_wide));
         let next = loop {
+            (page.budget.may_end_early, page.budget.bytes_max) = (reader.takes_short_pages(), reader.page_bytes_max());
+            if !matches!(self.grouping, Grouping::None) && reader.limits_tombstones() {
+                page.budget.counted_rows =
+                    Some(request.page_size.filter(|size| *size > 0).map_or(READ_ROWS_MAX, |size| size as usize));
+            }
             match execution.fill(&partitions, before.as_ref().map(|before| before.next.clone()), &mut page).await {
                 Err(SelectError::Changed) => {
                     (page, execution.rows.attempt) = (new_page()?, execution.rows.attempt.next())

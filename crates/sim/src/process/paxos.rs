@@ -278,7 +278,7 @@ impl Host for PostingHost {
         let change = Change::Delta(Box::new(Delta { partition: delta, kind: DeltaKind::Strict(seal) }));
         let mut write = KeyWrite::new(table, key, change, level, deadline, reply);
         write.read_under = read_under;
-        let event = Box::new(coordinator::Event::Write { write, submitted: self.now() });
+        let event = Box::new(coordinator::Event::Write { write: Box::new(write), submitted: self.now() });
         self.post.message(Message::Coordinator { index, event });
         Box::pin(answer.map(|answer| answer.unwrap_or(Err(CoordinatorError::Stopping)).map(drop)))
     }

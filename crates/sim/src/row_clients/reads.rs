@@ -216,7 +216,7 @@ impl RowClients {
             let mut read = KeyRead::new(table, key.1, ReadForm::Rows(selection, reply), consistency, deadline);
             read.columns = options.columns;
             read.monotonic = options.witness.map(|witness| Monotonic::including(Some(witness)));
-            Event::Read { read, submitted }
+            Event::Read { read: Box::new(read), submitted }
         });
     }
 

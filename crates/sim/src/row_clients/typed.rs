@@ -373,7 +373,7 @@ impl RowClients {
                 self.typed.reads.insert(number, slot);
                 let reply = self.page_reply(number, CoordinatorAnswer::Page);
                 request.hand_over(world, Some(&key.clone()), |submitted, deadline| Event::Read {
-                    read: KeyRead::new(table, key, ReadForm::Rows(selection, reply), consistency, deadline),
+                    read: Box::new(KeyRead::new(table, key, ReadForm::Rows(selection, reply), consistency, deadline)),
                     submitted,
                 });
             }
@@ -394,7 +394,7 @@ impl RowClients {
                     (self.reply(number, CoordinatorAnswer::Write), coordinator::Change::Delta(delta.into()));
                 request.hand_over(world, Some(&key.clone()), |submitted, deadline| {
                     let write = KeyWrite::new(table, key, change, consistency, deadline, reply);
-                    Event::Write { write, submitted }
+                    Event::Write { write: Box::new(write), submitted }
                 });
             }
         }

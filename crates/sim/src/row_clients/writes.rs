@@ -175,7 +175,7 @@ impl RowClients {
             let mut write = KeyWrite::new(table, key, change, consistency, deadline, reply);
             (write.timestamp, write.ttl) = (timestamp, ttl);
             (write.batch_timestamp, write.epoch) = of_batch.map_or((None, None), |it| (Some(it.date), it.epoch));
-            Event::Write { write, submitted }
+            Event::Write { write: Box::new(write), submitted }
         });
     }
 
