@@ -5,8 +5,8 @@ use std::time::Duration;
 /// Bytes of request line and headers together: the longest escaped key and the longest context, with room for a proxy's
 /// headers. The HTTP library itself stops at 128 KiB and 96 headers.
 pub const HEAD_BYTES_MAX: usize = 32 << 10;
-/// Memory of an open request beside its body: its task, its parsed head and the library's state.
-pub(crate) const OPEN_REQUEST_BYTES: usize = 8 << 10;
+/// Memory of an open request beside its body, as measured with 1,000 reads that wait for their replicas.
+pub(crate) const OPEN_REQUEST_BYTES: usize = 11 << 10;
 /// Time for a complete head, counted from the opening of the connection, and for later requests from their first byte.
 pub const HEAD_TIME_MAX: Duration = Duration::from_secs(5);
 /// Time for which an idle connection is kept: a little more than the usual 60 s of proxies, so that they close first.
