@@ -22,7 +22,8 @@ DEFINITIONS = (
     " WHERE k IS NOT NULL AND c IS NOT NULL AND n IS NOT NULL PRIMARY KEY (k, n, c) WITH read_repair = 'NONE'",
 )
 # The rows of each partition in which an amount moves, and the bytes of their padding. In partition 1 a row moves.
-AMOUNTS = {2: (12, 100_000), 3: (4_500, 200), 4: (20, 0)}
+# Partition 2 needs several answers of a replica, and partition 5 several reads of the front end.
+AMOUNTS = {2: (12, 100_000), 3: (4_500, 200), 4: (20, 0), 5: (50, 100_000)}
 PLACES = 20
 READS = 100
 QUERIES = (
@@ -36,6 +37,8 @@ QUERIES = (
     "SELECT sum(n), count(padding) FROM moved WHERE k = 3",
     "SELECT sum(n) FROM moved WHERE k = 3 AND n > -1000000 ALLOW FILTERING",
     "SELECT sum(n), count(padding) FROM moved WHERE token(k) >= token(3) AND token(k) <= token(3)",
+    "SELECT sum(n), count(padding) FROM moved WHERE k = 5",
+    "SELECT sum(n), count(padding) FROM moved WHERE token(k) >= token(5) AND token(k) <= token(5)",
     "SELECT count(*), sum(n) FROM by_n WHERE k = 4",
 )
 
