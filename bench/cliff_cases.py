@@ -153,12 +153,14 @@ CART = Shape(
     [of_kind("cart"), f'POST {TYPED}/one {{"add": {{"a": 1}}}}'],
     {
         # The additions to an item are never folded, so they stand for those of a counter whose folds are late.
+        # A subtraction is written without a read, like an addition to such a counter.
         "additions to an item": Beside(50, lambda _: [f'POST {TYPED}/one {{"add": {{"hot": 1}}}}']),
         "other items": Beside(50, lambda n: [f'POST {TYPED}/one {{"add": {{"i{n}": 1}}}}']),
     },
     {
         "read the first item": [f"GET {TYPED}/one?limit=1"],
         "add to an item": [f'POST {TYPED}/one {{"add": {{"hot": 1}}}}'],
+        "subtract from an item": [f'POST {TYPED}/one {{"add": {{"hot": -1}}}}'],
         "add to another cart": [f'POST {TYPED}/k? {{"add": {{"a": 1}}}}'],
         "remove an item": [f'POST {TYPED}/one {{"remove": ["i?"]}}'],
     },
@@ -176,7 +178,7 @@ def hundred_elements(n: int) -> list[str]:
 # The number is that of the requests in a turn.
 SHORT = [
     ("hundreds of elements", "write a column", Beside(1, hundred_elements), 12),
-    ("additions to an item", "add to an item", replace(CART.besides["additions to an item"], small=42), 12),
+    ("additions to an item", "subtract from an item", replace(CART.besides["additions to an item"], small=42), 12),
     ("rows", "read rows by IN", replace(ROWS.besides["rows"], small=1), 1),
 ]
 
@@ -184,4 +186,5 @@ SHORT = [
 EXCUSED = {
     *(("scan one row", beside) for beside in ["deleted partitions", "columns"]),
     *(("read the last row", beside) for beside in ["deleted rows", "deleted ranges"]),
+    ("add to an item", "additions to an item"),
 }

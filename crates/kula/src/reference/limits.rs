@@ -24,7 +24,7 @@ what exceeds it unless the row says otherwise. [Growth](../mechanism/growth.md) 
 
 const COSTS: &str = "
 ## What a request costs
-A request costs what it names, changes or returns, whatever lies beside it. These are the exceptions, and Cassandra pays for them too.
+A request costs what it names, changes or returns, whatever lies beside it. These are the exceptions, and Cassandra pays for them too where it has the request.
 [A benchmark](../internals/benchmarks.md#uneven-data) searches for others.
 
 | Request | Also pays for | Why |
@@ -36,6 +36,7 @@ A request costs what it names, changes or returns, whatever lies beside it. Thes
 | A scan | The other columns of its rows, up to about 2,000 cells of each | Any column can make a row exist |
 | A read of null columns of a row that was never inserted, only updated | The whole row | Only the other columns tell whether the row exists |
 | A condition on an element, or a change of a list by position or value | The whole collection | It is read before the write |
+| An addition to an item of a cart, at a quorum level | The item's additions since its last removal, at most 16,384 | Their sum tells whether the addition counts from 0 |
 | Any request through a [view](../mechanism/views.md) or an index | A read of each row in its table | They store no rows |
 ";
 
