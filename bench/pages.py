@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Counts the instructions that one node spends on a put, a get and two kinds of pages (bench/README.md)."""
+"""Counts the instructions that one node spends on a put, two gets and two kinds of pages (bench/README.md)."""
 
 from __future__ import annotations
 
@@ -13,12 +13,16 @@ from cliffs import SETTINGS, client_of, started
 
 TABLE = f"{KEYSPACE}.pages"
 DELETED, LIVE = 100_000, 1_000
-# Each statement with the requests of one turn. A marker stands for a new number.
+# The cost of a read depends on where its rows lie in their block, so the reads begin at many rows.
+STARTS = range(0, LIVE - 50, 19)
+SELECT = f"SELECT c, n, v FROM {TABLE} WHERE"
+# The statements of each kind, with the requests of one turn. A marker stands for a new number.
 WORK = {
-    "a put": (f"INSERT INTO {TABLE} (k, c, n, v) VALUES (?, 0, 1, 'a short text')", 1_000),
-    "a get": (f"SELECT n, v FROM {TABLE} WHERE k = 1 AND c = 500", 1_000),
-    "a slice of 50 rows": (f"SELECT c, n, v FROM {TABLE} WHERE k = 1 AND c >= 500 LIMIT 50", 500),
-    f"a page behind {DELETED:,} deleted rows": (f"SELECT c, n, v FROM {TABLE} WHERE k = 2 LIMIT 50", 1),
+    "a put": ([f"INSERT INTO {TABLE} (k, c, n, v) VALUES (?, 0, 1, 'a short text')"], 3_000),
+    "a get from the memtable": ([f"{SELECT} k = {-key} AND c = 0" for key in range(1, 101)], 3_000),
+    "a get from an SSTable": ([f"{SELECT} k = 1 AND c = {row}" for row in STARTS], 1_000),
+    "a slice of 50 rows": ([f"{SELECT} k = 1 AND c >= {row} LIMIT 50" for row in STARTS], 500),
+    f"a page behind {DELETED:,} deleted rows": ([f"{SELECT} k = 2 LIMIT 50"], 1),
 }
 
 
@@ -37,8 +41,8 @@ def instructions(binary: str, address: str) -> list[float]:
         client_of([started(node)]).run([create, *live, *deleted, FLUSH])
         node.restart_counted()
         client = client_of([node])
-        turns = ((text, Turns(requests, seconds=math.inf)) for text, requests in WORK.values())
-        return [client.cost([text], turn, min(turn.requests, 32)).work for text, turn in turns]
+        turns = ((texts, Turns(requests, seconds=math.inf)) for texts, requests in WORK.values())
+        return [client.cost(texts, turn, min(turn.requests, 32)).work for texts, turn in turns]
 
 
 def main() -> None:
