@@ -14,7 +14,7 @@ struct Write {
     timestamp: i64,
     is_of_client: bool,
     expiry: Option<i64>,
-    /// None for a delete.
+    /// The value that is written; a delete has none.
     value: Option<&'static str>,
     actor: u64,
     epoch: u32,
