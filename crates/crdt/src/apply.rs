@@ -189,18 +189,29 @@ impl<C: Cluster> Applying<'_, C> {
                 && change.effect.as_ref().is_some_and(|it| raises_item(at, it))
         };
         for some in Vec::from_iter(changes.iter_mut().filter(is_raised)).chunks_mut(limits::READS_AT_ONCE) {
-            let reads = some.iter().map(|(at, _)| self.cluster.read(self.target, at.selection(), self.level));
-            let answers = try_join_all(reads).await?;
-            for ((at, change), answer) in some.iter_mut().zip(answers).filter(|(_, answer)| !answer.has_guests) {
-                if let Some(dots) = at.dots_in(&answer.partition)
-                    && Tally::of(dots)?.sum().is_some_and(i128::is_negative)
-                {
-                    // The change gets no `as_read`, because a retry would then remove only a part, whose sum may be positive.
-                    change.removed = removal(at, dots, None)?.unwrap_or_default().removed;
-                }
-            }
+            let removals = try_join_all(some.iter().map(|(at, _)| self.removal_if_negative(at))).await?;
+            // A change gets no `as_read`, because a retry would then remove only a part, whose sum may be positive.
+            some.iter_mut().zip(removals).for_each(|((_, change), removal)| change.removed = removal.removed);
         }
         Ok(())
+    }
+
+    async fn removal_if_negative(&self, at: &CellAt) -> Result<Change, CrdtError> {
+        let of_answer = |answer: RowsAnswer| match at.dots_in(&answer.partition).filter(|_| !answer.has_guests) {
+            Some(dots) if Tally::of(dots)?.sum().is_some_and(i128::is_negative) => removal(at, dots, None),
+            _ => Ok(None),
+        };
+        let mut found = of_answer(self.cluster.read(self.target, at.selection(), self.level).await?)?;
+        // Another data centre may have acknowledged the addition that the subtractions took from. A local write must not
+        // fail because that data centre is down.
+        if found.is_some() && self.level == Consistency::LocalQuorum {
+            found = self
+                .cluster
+                .read(self.target, at.selection(), Consistency::EachQuorum)
+                .await
+                .map_or(Ok(None), of_answer)?;
+        }
+        Ok(found.unwrap_or_default())
     }
 
     /// Notes the removal of the rows of a slice. If they are many, the first ones are written at once.

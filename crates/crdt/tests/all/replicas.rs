@@ -128,7 +128,13 @@ impl Node {
         let first = self.replicas.below(3);
         let quorum =
             self.alone_with.map_or_else(|| vec![first, (first + 1 + self.replicas.below(2)) % 3], |one| vec![one]);
-        for replica in quorum.into_iter().take(if level == Consistency::Quorum { 2 } else { 1 }) {
+        // At `EACH_QUORUM` each replica stands for a data centre.
+        let asked = match level {
+            Consistency::EachQuorum => vec![0, 1, 2],
+            Consistency::Quorum => quorum,
+            _ => quorum[..1].to_vec(),
+        };
+        for replica in asked {
             others_run().await;
             step(&mut self.replicas.all.borrow_mut()[replica]);
         }

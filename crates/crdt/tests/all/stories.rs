@@ -60,6 +60,20 @@ fn an_addition_to_a_cart_counts_from_zero_however_much_was_subtracted_and_howeve
 }
 
 #[test]
+fn an_addition_in_one_data_centre_cancels_only_what_is_below_zero_in_all() {
+    for (elsewhere, expected) in [(5, 3), (3, 1), (1, 1)] {
+        let replicas = Replicas::new(TableKind::Cart, 1);
+        for (centre, amount) in [(0, elsewhere), (1, -3), (1, 1)] {
+            let node = replicas.node(Some(centre));
+            let request = node.request(&json!({"add": {"milk": amount}}), None, None).unwrap();
+            block_on(apply(&node, kula_crdt::Request { level: kula_types::Consistency::LocalQuorum, ..request }))
+                .unwrap();
+        }
+        assert_eq!(replicas.value(&replicas.heal()), json!({"milk": expected}), "{elsewhere}");
+    }
+}
+
+#[test]
 fn concurrent_additions_to_an_item_below_zero_all_count() {
     let (replicas, left, right) = apart(TableKind::Cart, json!({"add": {"milk": -5}}));
     left.change(json!({"add": {"milk": 1}}), None);
