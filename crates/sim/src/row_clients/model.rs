@@ -6,7 +6,7 @@
 use crate::{oracle::SentMutation, subsets::subsets};
 use bytes::Bytes;
 use kula_coordinator::{CellChange, RowAction, RowChange};
-use kula_lattice::{Body, Cell, CellId, Columns, Extent, Join, Lww, Partition, RangeFloors, Row, SortedMap};
+use kula_lattice::{Body, Cell, CellId, Columns, Join, Lww, Partition, RangeFloors, Row, SortedMap};
 use kula_types::{ClusteringKey, Dot, Key, Timestamp};
 use std::collections::BTreeSet;
 
@@ -306,14 +306,16 @@ fn has_several_parts(write: &Partition) -> bool {
 /// The writes of which `copy` may have a part, and of which a replica that has taken it and now holds `held` lacks another.
 pub fn split_by<'a>(
     sent: &'a [SentMutation],
-    copy: &Partition,
+    copy: &'a Partition,
     held: &'a Partition,
 ) -> impl Iterator<Item = Dot> + use<'a> {
-    let copied = dates(copy);
+    let copied = BTreeSet::from_iter(keys(copy));
     let is_split = move |write: &Partition| {
-        let Extent { lowest, highest, .. } = write.extent();
-        copied.iter().any(|date| (lowest..=highest).contains(&Some(*date)))
-            && !write.clone().lacking_in(held).is_empty()
+        let lacking_in = |other: &Partition| write.clone().lacking_in(other);
+        // Deletes with one timestamp have one key, so only their place tells whose they are.
+        keys(write).any(|key| copied.contains(&key))
+            && lacking_in(copy) != lacking_in(&Partition::default())
+            && !lacking_in(held).is_empty()
     };
     sent.iter().filter(move |sent| has_several_parts(&sent.delta) && is_split(&sent.delta)).map(|sent| sent.mid)
 }
@@ -362,16 +364,20 @@ pub fn brings(sent: &SentMutation, changes: &[RowChange], asked: Asked) -> bool 
     })
 }
 
-/// The timestamps in a delta, and one more in case that later changes of the same write cover all of the write's own date.
-fn dates(delta: &Partition) -> Vec<Timestamp> {
+/// The keys of all values and deletes.
+fn keys(delta: &Partition) -> impl Iterator<Item = Key> {
     let rows = delta.rows.values().chain(delta.statics.as_deref());
     let of_rows = rows.flat_map(|row| {
         let cells =
             row.cells.values().flat_map(|cell| cell.floor.into_iter().chain(cell.lww.iter().map(|lww| lww.key)));
         cells.chain(row.floor).chain(row.marker.iter().map(|lww| lww.key)).chain(row.collections.values().copied())
     });
-    let keys = of_rows.chain(delta.floor).chain(delta.ranges.iter().filter_map(|(_, floor)| floor));
-    let mut dates: Vec<Timestamp> = keys.map(Key::ts).chain([crate::time::stamp(0)]).collect();
+    of_rows.chain(delta.floor).chain(delta.ranges.iter().filter_map(|(_, floor)| floor))
+}
+
+/// The timestamps in a delta, and one more in case that later changes of the same write cover all of the write's own date.
+fn dates(delta: &Partition) -> Vec<Timestamp> {
+    let mut dates: Vec<Timestamp> = keys(delta).map(Key::ts).chain([crate::time::stamp(0)]).collect();
     dates.sort_unstable();
     dates.dedup();
     dates
