@@ -179,6 +179,12 @@ impl Process {
         step.later.push((micros(limits::COUNTS_EVERY), Message::HintsTick));
     }
 
+    pub fn has_guests_with_lost_hints(&mut self) -> bool {
+        let dispatcher = &mut self.handoff.service.dispatcher;
+        let hinted = dispatcher.hinted();
+        dispatcher.not_kept().any(|(target, _)| hinted.iter().any(|it| it.target == target && it.has_guests))
+    }
+
     /// Handles `Healed` for every target with hints that were not kept.
     pub fn hints_healed(&mut self, step: &mut Step) {
         self.count_shed(step);

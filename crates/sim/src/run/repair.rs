@@ -93,12 +93,15 @@ impl Simulation {
     }
 
     /// `rows::write` passes over owners without a hint, which a real coordinator does only by dying. Its dates are old, so in a
-    /// range that an absent member holds, passes compare its rows only after the change of links that such a death brings.
-    /// Returns false if anything else differs, or if no member is absent.
+    /// held range, passes compare its rows only after the change of links that such a death brings. Returns false if anything
+    /// else differs, or if neither an absent member nor guests with lost hints hold ranges (`--seals --seed 910009`).
     fn reset_links_after_row_writes(&mut self, keys: &[KeyId]) -> bool {
+        let mut processes = self.world.machines.iter_mut().filter_map(|machine| machine.process.as_mut());
+        let has_stranded_guests = processes.any(|process| process.has_guests_with_lost_hints());
         let world = &self.world;
         let is_member = |machine: usize| !world.machines[machine].is_outcast;
-        let is_held = world.running().any(|(machine, it)| is_member(machine) && has_absent_member(world, it));
+        let is_held = has_stranded_guests
+            || world.running().any(|(machine, it)| is_member(machine) && has_absent_member(world, it));
         if !is_held || !keys.iter().filter(|key| differs(world, key)).all(|key| crate::rows::is_key(&key.1)) {
             return false;
         }
