@@ -60,6 +60,8 @@ struct Feed {
     /// Whether the stream's node was killed since the consumer's last turn.
     is_severed: bool,
     has_lost_column: bool,
+    /// Whether an event had values that outlive their row's marker. A dropped column can end only such a row.
+    has_unmarked_rows: bool,
 }
 
 /// The consumers' turn after a step of the story. After the last step each must catch up.
@@ -277,7 +279,9 @@ impl Consumer {
                 self.start_over(drill, "feed: drops seen", "sees the drop");
                 Ok(())
             }
-            _ => {
+            op => {
+                let outlives = line.event["marker"] == false || line.event["marker_expires"] != line.event["expires"];
+                self.feed.has_unmarked_rows |= op == Some("static") || (op == Some("upsert") && outlives);
                 self.pending.push(line);
                 Ok(())
             }
@@ -320,8 +324,8 @@ impl Consumer {
     fn take_error(&mut self, drill: &mut Drill, error: &Value) -> Outcome {
         let (is_former, has_successor) = (self.table(drill).is_none(), drill.table(&self.name).is_some());
         let logs = &self.feed.logs;
-        let is_of_column =
-            self.feed.has_lost_column && self.mirror.form == Form::Rows && text(&error["detail"]).contains("column");
+        let may_lose_rows = self.feed.has_lost_column && self.feed.has_unmarked_rows && self.mirror.form == Form::Rows;
+        let is_of_column = may_lose_rows && text(&error["detail"]).contains("column");
         match (error["status"].as_u64(), error["code"].as_str()) {
             (Some(429 | 503 | 504), _) => {
                 self.tell(drill, &format!("loses its stream: {}", error["detail"]));
