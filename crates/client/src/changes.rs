@@ -8,7 +8,6 @@ use crate::{
 };
 use bytes::BytesMut;
 use http_body_util::BodyExt;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use std::ops::RangeInclusive;
 
@@ -146,9 +145,8 @@ impl Changes {
         path.extend(tokens.iter().map(|tokens| format!("&first-token={}&last-token={}", tokens.start(), tokens.end())));
         // Nodes of release 0.3.0 refuse this parameter.
         path.extend(skips_unreadable.then_some("&skip-unreadable=true"));
-        let reserved = const { &NON_ALPHANUMERIC.remove(b'-').remove(b'_') };
-        path.extend(cursor.iter().map(|cursor| format!("&cursor={}", utf8_percent_encode(cursor, reserved))));
-        path
+        let cursor = cursor.iter().map(|cursor| ("cursor", cursor));
+        form_urlencoded::Serializer::for_suffix(path, 0).extend_pairs(cursor).finish()
     }
 
     async fn read(&mut self) -> Result<Change, ClientError> {

@@ -348,18 +348,18 @@ impl Given {
             return Err(ArgumentError::Address { given: "a URL with a login or a query".into() });
         }
         let refused = || ArgumentError::Address { given: text.into() };
-        let (authority, default_port) = match (text.split_once("://"), has_tls) {
-            (Some(("http", rest)), false) => (rest.trim_end_matches('/'), 80),
-            (Some(("https", rest)), true) => (rest.trim_end_matches('/'), 443),
-            (Some(("http", _)), true) => return Err(ArgumentError::NeedsHttps { given: text.into() }),
-            (Some(("https", _)), false) => return Err(ArgumentError::NeedsCertificates { given: text.into() }),
+        let uri: hyper::Uri = text.trim_end_matches('/').parse().map_err(|_| refused())?;
+        let default_port = match (uri.scheme_str(), has_tls) {
+            (Some("http"), false) => 80,
+            (Some("https"), true) => 443,
+            (Some("http"), true) => return Err(ArgumentError::NeedsHttps { given: text.into() }),
+            (Some("https"), false) => return Err(ArgumentError::NeedsCertificates { given: text.into() }),
             _ => return Err(refused()),
         };
-        let has_port = authority.rsplit(']').next().is_some_and(|end| end.contains(':'));
-        let (host, port) = match authority.rsplit_once(':') {
-            Some((host, port)) if has_port => (host, port.parse().ok().filter(|&port| port > 0).ok_or_else(refused)?),
-            _ => (authority, default_port),
-        };
+        let authority = uri.authority().filter(|_| uri.path() == "/").ok_or_else(refused)?;
+        let host = authority.host();
+        let port = if authority == host { Some(default_port) } else { authority.port_u16() };
+        let port = port.filter(|&port| port > 0).ok_or_else(refused)?;
         if !is_host(host) {
             return Err(refused());
         }

@@ -2,7 +2,7 @@
 
 use crate::{
     ArgumentError, Credentials, Proxy,
-    https::{Connection, Https},
+    https::Connector,
     limits::{ANSWER_GRACE, CONNECT_MAX, IDLE_CONNECTIONS_MAX, IDLE_TIME_MAX, RESPONSE_BYTES_MAX},
 };
 use bytes::Bytes;
@@ -10,7 +10,7 @@ use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::{
     HeaderMap, Method, Request, Uri,
     body::Incoming,
-    header::{AUTHORIZATION, HOST, HeaderValue},
+    header::{AUTHORIZATION, HeaderValue},
 };
 use hyper_util::{
     client::legacy::{
@@ -24,16 +24,14 @@ use kula_wire::verbs::client as binary;
 use std::time::Duration;
 
 pub struct Http {
-    connections: Client<HttpConnector, Full<Bytes>>,
+    connections: Client<Connector<HttpConnector>, Full<Bytes>>,
     proxied: Option<Proxied>,
-    /// If set, it carries all requests.
-    https: Option<Https>,
     authorization: Option<HeaderValue>,
 }
 
 /// Connections through a proxy.
 struct Proxied {
-    connections: Client<Tunnel<HttpConnector>, Full<Bytes>>,
+    connections: Client<Connector<Tunnel<HttpConnector>>, Full<Bytes>>,
     is_for: fn(&str) -> bool,
 }
 
@@ -65,7 +63,6 @@ pub struct Response {
 /// The body of a response that is still coming.
 pub struct Stream {
     pub body: Incoming,
-    _connection: Option<Connection>,
 }
 
 impl Message {
@@ -126,16 +123,17 @@ impl Http {
         builder.pool_max_idle_per_host(IDLE_CONNECTIONS_MAX);
         let proxied = match proxy {
             Some(proxy) => {
-                let connections = builder.build(proxy.tunnel(connector.clone())?);
+                let connections =
+                    builder.build(Connector { inner: proxy.tunnel(connector.clone())?, tls: credentials.tls.clone() });
                 Some(Proxied { connections, is_for: proxy.is_for })
             }
             None => None,
         };
-        let https = credentials.tls.clone().map(|tls| Https::new(tls, proxy.cloned()));
         // Base64 is valid in any header.
         let mut authorization = credentials.login.as_ref().and_then(|login| HeaderValue::try_from(login.basic()).ok());
         authorization.iter_mut().for_each(|value| value.set_sensitive(true));
-        Ok(Http { connections: builder.build(connector), proxied, https, authorization })
+        let connections = builder.build(Connector { inner: connector, tls: credentials.tls.clone() });
+        Ok(Http { connections, proxied, authorization })
     }
 
     /// Sends a request with `timeout` as its deadline, and waits a little longer for the node's own answer.
@@ -158,9 +156,9 @@ impl Http {
         timeout: Duration,
     ) -> Result<Result<Stream, Response>, ExchangeError> {
         let open = async {
-            let (response, connection) = self.request(address, message, timeout).await?;
+            let response = self.request(address, message, timeout).await?;
             match response.status().as_u16() {
-                200 => Ok(Ok(Stream { body: response.into_body(), _connection: connection })),
+                200 => Ok(Ok(Stream { body: response.into_body() })),
                 _ => read(address, response, message).await.map(Err),
             }
         };
@@ -168,19 +166,16 @@ impl Http {
     }
 
     async fn send(&self, address: &str, message: &Message, timeout: Duration) -> Result<Response, ExchangeError> {
-        let (response, connection) = self.request(address, message, timeout).await?;
-        let response = read(address, response, message).await?;
-        self.https.iter().zip(connection).for_each(|(https, connection)| https.keep(address, connection));
-        Ok(response)
+        read(address, self.request(address, message, timeout).await?, message).await
     }
 
-    /// The head of the response, and under TLS the connection that it came on.
+    /// The head of the response.
     async fn request(
         &self,
         address: &str,
         message: &Message,
         timeout: Duration,
-    ) -> Result<(hyper::Response<Incoming>, Option<Connection>), ExchangeError> {
+    ) -> Result<hyper::Response<Incoming>, ExchangeError> {
         let unsent = |error: hyper::http::Error| ExchangeError::Unsent(error.to_string());
         let mut request = Request::new(Full::new(message.body.clone()));
         *request.method_mut() = message.method.clone();
@@ -189,22 +184,16 @@ impl Http {
         request.headers_mut().insert("kula-deadline-ms", HeaderValue::from(deadline_ms));
         request.headers_mut().extend(self.authorization.clone().map(|value| (AUTHORIZATION, value)));
         let uri = Uri::builder().path_and_query(&*message.path);
-        if let Some(https) = &self.https {
-            *request.uri_mut() = uri.build().map_err(unsent)?;
-            request.headers_mut().insert(HOST, HeaderValue::from_str(address).map_err(|error| unsent(error.into()))?);
-            let (response, connection) = https.request(address, request).await?;
-            return Ok((response, Some(connection)));
-        }
+        // The scheme is not sent, and the connector knows whether it speaks TLS.
         *request.uri_mut() = uri.scheme("http").authority(address).build().map_err(unsent)?;
         let response = match self.proxied.as_ref().filter(|proxied| (proxied.is_for)(address)) {
             Some(proxied) => proxied.connections.request(request),
             None => self.connections.request(request),
         };
-        let response = response.await.map_err(|error| match error.is_connect() {
+        response.await.map_err(|error| match error.is_connect() {
             true => ExchangeError::Unsent(format!("{address}: {}", innermost(&error))),
             false => ExchangeError::lost(address, &error),
-        })?;
-        Ok((response, None))
+        })
     }
 }
 

@@ -22,9 +22,6 @@ pub const OVERDUE_MAX: Duration = Duration::from_secs(5);
 pub const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// Buffer size of one read of a binary connection: the answers to a full pipeline of small requests.
 pub const READ_BYTES: usize = 64 << 10;
-/// Bytes of a proxy's answer to `CONNECT`: a status line and a few headers.
-pub const PROXY_ANSWER_BYTES_MAX: usize = 8 << 10;
-
 /// Attempts of one request, including the first: one for each owner at the default replication factor.
 pub const ATTEMPTS_MAX: usize = 3;
 /// Number of requests that pay for one further attempt. So the client adds at most 10 % load when the cluster is in

@@ -9,7 +9,6 @@ use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use bytes::Bytes;
 use hyper::Method;
 use kula_types::PartitionKey;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 use std::{
@@ -95,9 +94,9 @@ impl<T: DeserializeOwned> Typed<T> {
     }
 
     async fn page_as<U: DeserializeOwned>(&self, after: Option<&str>) -> Result<Page<U>, ClientError> {
-        let after =
-            after.map(|after| format!("&after={}", utf8_percent_encode(after, NON_ALPHANUMERIC))).unwrap_or_default();
-        let message = self.message(Method::GET, &format!("&limit={ELEMENTS_AT_ONCE}{after}"), Bytes::new())?;
+        let (limit, after) = (format!("&limit={ELEMENTS_AT_ONCE}"), after.map(|after| ("after", after)));
+        let query = form_urlencoded::Serializer::for_suffix(limit, 0).extend_pairs(after).finish();
+        let message = self.message(Method::GET, &query, Bytes::new())?;
         let subject = self.table.subject(Kind::Page, Some(&self.key), None);
         let answer = self.table.client.send(subject, message, self.table.timeout).await?;
         serde_json::from_slice(&answer.response.body)

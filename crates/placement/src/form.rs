@@ -123,7 +123,7 @@ impl From<&Ring> for RingForm {
         let facts = ring.facts().clone();
         let key = |key: RingContextKey| ContextKeyForm {
             id: key.id,
-            secret: key.secret.expose().iter().map(|byte| format!("{byte:02x}")).collect(),
+            secret: data_encoding::HEXLOWER.encode(key.secret.expose()),
             retired: key.retired.map(Timestamp::micros),
         };
         RingForm {
@@ -283,21 +283,6 @@ fn context_key(form: ContextKeyForm) -> Result<RingContextKey, RingFormError> {
 }
 
 fn secret(hex: &str) -> Result<Secret, RingFormError> {
-    let (pairs, rest) = hex.as_bytes().as_chunks::<2>();
-    let mut bytes = [0; 32];
-    if pairs.len() != bytes.len() || !rest.is_empty() {
-        return Err(RingFormError::Secret);
-    }
-    for (byte, pair) in bytes.iter_mut().zip(pairs) {
-        *byte = digit(pair[0])? << 4 | digit(pair[1])?;
-    }
-    Ok(Secret::new(bytes))
-}
-
-fn digit(ascii: u8) -> Result<u8, RingFormError> {
-    match ascii {
-        b'0'..=b'9' => Ok(ascii - b'0'),
-        b'a'..=b'f' => Ok(ascii - b'a' + 10),
-        _ => Err(RingFormError::Secret),
-    }
+    let bytes = data_encoding::HEXLOWER.decode(hex.as_bytes()).ok().and_then(|bytes| bytes.try_into().ok());
+    bytes.map(Secret::new).ok_or(RingFormError::Secret)
 }

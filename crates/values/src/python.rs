@@ -49,8 +49,8 @@ fn numbered(letters: &mut std::str::Chars<'_>, digits: usize) -> Option<char> {
 /// The bytes of `b'..'` as `0x..`, and what follows them.
 pub(crate) fn bytes(text: &str) -> Option<(String, &str)> {
     let (letters, rest) = unescaped(text.strip_prefix('b').filter(|rest| rest.starts_with(['\'', '"']))?)?;
-    let digits = letters.chars().map(|letter| u8::try_from(letter).ok().map(|byte| format!("{byte:02x}")));
-    Some((format!("0x{}", digits.collect::<Option<String>>()?), rest))
+    let bytes: Option<Vec<u8>> = letters.chars().map(|letter| u8::try_from(letter).ok()).collect();
+    Some((crate::text::to_hex(&bytes?), rest))
 }
 
 /// The usual form of a call such as `datetime.date(2024, 2, 29)`, and what follows it. Of the zones, only UTC is read.

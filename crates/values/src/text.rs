@@ -10,6 +10,7 @@ use crate::{
     parts,
 };
 use core::net::{Ipv4Addr, Ipv6Addr};
+use data_encoding::HEXLOWER_PERMISSIVE;
 use num_bigint::BigInt;
 use serde_json::{Map, Value};
 use uuid::Uuid;
@@ -100,14 +101,10 @@ fn native_text(native: Native, value: &[u8]) -> String {
     }
 }
 
-fn to_hex(value: &[u8]) -> String {
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
+pub(crate) fn to_hex(value: &[u8]) -> String {
     let mut text = String::with_capacity(2 + 2 * value.len());
     text.push_str("0x");
-    for byte in value {
-        text.push(char::from(DIGITS[usize::from(byte >> 4)]));
-        text.push(char::from(DIGITS[usize::from(byte & 0xF)]));
-    }
+    HEXLOWER_PERMISSIVE.encode_append(value, &mut text);
     text
 }
 
@@ -221,12 +218,5 @@ fn native_bytes(native: Native, text: &str) -> (Option<Vec<u8>>, &'static str) {
 
 fn from_hex(text: &str) -> Option<Vec<u8>> {
     let digits = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X"))?.as_bytes();
-    let four = |digit: u8| char::from(digit).to_digit(16).and_then(|digit| u8::try_from(digit).ok());
-    let (pairs, rest) = digits.as_chunks::<2>();
-    // A vector without spare room becomes `Bytes` without a second allocation.
-    let mut bytes = Vec::with_capacity(pairs.len());
-    for [high, low] in pairs {
-        bytes.push(four(*high)? << 4 | four(*low)?);
-    }
-    rest.is_empty().then_some(bytes)
+    HEXLOWER_PERMISSIVE.decode(digits).ok()
 }

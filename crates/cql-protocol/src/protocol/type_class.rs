@@ -3,8 +3,8 @@
 //! Example: `org.apache.cassandra.db.marshal.VectorType(org.apache.cassandra.db.marshal.FloatType , 3)`.
 
 use super::{limits::TYPE_DEPTH_MAX, reader::BodyError};
+use data_encoding::HEXLOWER_PERMISSIVE;
 use kula_values::{Field, Native, Type, UserType};
-use std::fmt::Write;
 
 const PACKAGE: &str = "org.apache.cassandra.db.marshal.";
 
@@ -90,10 +90,7 @@ fn put_class(ty: &Type, is_within_frozen: bool, out: &mut String) {
 }
 
 fn put_hexadecimal(text: &str, out: &mut String) {
-    for byte in text.bytes() {
-        // Writing to a string does not fail.
-        write!(out, "{byte:02x}").ok();
-    }
+    HEXLOWER_PERMISSIVE.encode_append(text.as_bytes(), out);
 }
 
 /// The type of a class. Parts of other types are frozen, because only a column's own type says whether it is.
@@ -166,6 +163,5 @@ fn skip(rest: &mut &str, letter: char) -> Option<()> {
 }
 
 fn read_hexadecimal(digits: &str) -> Option<String> {
-    let byte = |at: usize| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
-    String::from_utf8((0..digits.len()).step_by(2).map(byte).collect::<Option<Vec<u8>>>()?).ok()
+    String::from_utf8(HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).ok()?).ok()
 }

@@ -17,7 +17,7 @@ use kula_schema::Table;
 use kula_types::{ClusteringKey, PartitionKey};
 use kula_values::key::{clustering_values, partition_key_values, position_values};
 use serde::Serialize;
-use std::{fmt::Write, sync::Arc};
+use std::sync::Arc;
 
 /// Writes the events of one definition of a table.
 pub struct Renderer {
@@ -107,11 +107,7 @@ fn position_text(position: &ClusteringKey) -> String {
 }
 
 fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        let written = write!(text, "{byte:02x}");
-        debug_assert!(written.is_ok());
-        text
-    })
+    data_encoding::HEXLOWER.encode(bytes)
 }
 
 impl Renderer {
