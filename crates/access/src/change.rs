@@ -5,7 +5,7 @@
 
 use crate::{
     AccessError, Limit, Password, PasswordHash, Permission, Permissions, Principal, Resource, Rights, RoleName, Roles,
-    limits::ROLES_MAX,
+    limits::{ROLES_MAX, SOURCES_NAMED_MAX},
     roles::{Entry, Flag, Grant, Role},
 };
 use kula_schema::{Audit, Schema};
@@ -40,6 +40,9 @@ pub enum Change {
         resource: Resource,
     },
 }
+
+/// The end of the warning of `Change::kept_password`, by which a migration tells two roles of one name apart.
+pub const OTHER_PASSWORD: &str = "keeps another password";
 
 /// The subject of a grant.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,7 +97,9 @@ impl Change {
             }
             Change::Create { options, .. } | Change::Alter { options, .. } => {
                 let limit = options.limits.iter().map(|it| it.0).find(|limit| *limit as usize >= Limit::REFUSING);
-                limit.map(Limit::name).or(self.new_password().filter(|it| it.is_hashed()).map(|_| "a hashed password"))
+                limit
+                    .map(Limit::name)
+                    .or(self.new_password().and_then(Password::given_hash).map(|_| "a hashed password"))
             }
             Change::Grant { privilege, .. } | Change::Revoke { privilege, .. } => {
                 matches!(privilege, Privilege::Permissions { on: Resource::AllTables(_), .. })
@@ -155,34 +160,26 @@ impl Change {
                 let is_cycle = rights.find(granted.as_str())?.has_role(role.as_str());
                 require(!is_cycle, "a role cannot be granted to itself, or to one of its own roles")
             }
-            Change::Revoke { privilege, role } => privilege.check(by, rights, role),
+            Change::Revoke { privilege, role } => {
+                privilege.check(by, rights, role)?;
+                let holder = rights.find(role.as_str())?;
+                if privilege.is_granted_to(holder) { Ok(()) } else { privilege.refuse_if_held(holder) }
+            }
             Change::Created { .. } => Ok(()),
         }
     }
 
-    /// Refuses a new password for the own role on a connection that is older than the role's present password: whoever
-    /// stole the old one must not undo its replacement.
-    pub fn check_connection(&self, at_login: &Principal, now: &Principal) -> Result<(), AccessError> {
-        let sets_own =
-            matches!(self, Change::Alter { role, options } if role == now.name() && options.password.is_some());
-        let why = "the role's password has changed since this connection logged in; connect again to change it";
-        require(!sets_own || now.has_password_of(at_login), why)
-    }
-
-    /// A warning if this is a revocation, and the role has some of what it names by another grant. `after` has the change.
+    /// A warning if this is a revocation, and the role has some of what it names by other grants. `after` has the change.
     pub fn remainder(&self, after: &Rights) -> Option<String> {
         let Change::Revoke { privilege, role } = self else { return None };
-        let holder = after.get(role.as_str())?;
-        let remains = match privilege {
-            Privilege::Permissions { permissions, on } => {
-                permissions.iter().any(|one| holder.holds(one, on.borrowed()))
-            }
-            Privilege::Role(other) => holder.has_role(other.as_str()),
-        };
-        remains.then(|| {
-            let role = role.quoted();
-            format!("{role} still has this through a wider grant or another role; kula role show {role}: which")
-        })
+        privilege.sources(after.get(role.as_str())?).map(|sources| format!("{} still has {sources}", role.quoted()))
+    }
+
+    /// A warning if this would create a role with a hash, and the existing role has another.
+    pub fn kept_password(&self, rights: &Rights) -> Option<String> {
+        let Change::Create { role, .. } = self else { return None };
+        let is_other = rights.get(role.as_str())?.password.as_ref() != Some(self.new_password()?.given_hash()?);
+        is_other.then(|| format!("the role {} exists, and {OTHER_PASSWORD}", role.quoted()))
     }
 
     /// Makes a change that has passed `check`. After an error `roles` is as before.
@@ -212,6 +209,54 @@ impl Change {
 }
 
 impl Privilege {
+    /// Whether a revocation would remove a grant of the role.
+    fn is_granted_to(&self, holder: &Principal) -> bool {
+        match self {
+            Privilege::Permissions { permissions, on } => {
+                let mut own = holder.grants[0].permissions.iter().filter(|(resource, _)| resource == on);
+                own.any(|(_, held)| held.iter().any(|it| permissions.contains(it)))
+            }
+            Privilege::Role(role) => holder.grants[0].member_of.iter().any(|it| it == role.as_str()),
+        }
+    }
+
+    /// The first grants that give the role all or a part of this, in words; None if there are none.
+    fn sources(&self, holder: &Principal) -> Option<String> {
+        let mut sources = Vec::new();
+        for grants in &holder.grants {
+            let to = grants.role.quoted();
+            match self {
+                Privilege::Permissions { permissions, on } => {
+                    sources
+                        .extend(grants.is_superuser.then(|| format!("all permissions, because {to} is a superuser")));
+                    let covers = |outer: &Resource, inner: &Resource| {
+                        inner.borrowed().and_parents().any(|it| it == outer.borrowed())
+                    };
+                    for (resource, held) in grants.permissions.iter().filter(|(it, _)| covers(it, on) || covers(on, it))
+                    {
+                        let common = Permissions::from_iter(held.iter().filter(|it| permissions.contains(*it)));
+                        sources
+                            .extend(common.iter().next().map(|_| format!("{common} on {resource}, granted to {to}")));
+                    }
+                }
+                Privilege::Role(role) if grants.member_of.iter().any(|it| it == role.as_str()) => {
+                    sources.push(format!("the role {}, granted to {to}", role.quoted()));
+                }
+                Privilege::Role(_) => {}
+            }
+        }
+        let more = sources.split_off(sources.len().min(SOURCES_NAMED_MAX)).len();
+        sources.extend((more > 0).then(|| format!("and {more} more")));
+        (!sources.is_empty()).then(|| sources.join("; "))
+    }
+
+    /// Refuses a revocation that removes no grant, if the role keeps the access.
+    pub fn refuse_if_held(&self, holder: &Principal) -> Result<(), AccessError> {
+        let refusal =
+            |sources| format!("this revocation removes no grant, and {} keeps {sources}", holder.name().quoted());
+        self.sources(holder).map_or(Ok(()), |sources| Err(AccessError::invalid(refusal(sources))))
+    }
+
     /// Refuses unless `by` may grant this to `role`, or revoke it.
     fn check(&self, by: &Principal, rights: &Rights, role: &RoleName) -> Result<(), AccessError> {
         match self {

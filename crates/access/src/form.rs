@@ -3,7 +3,7 @@
 use crate::{
     Limit, PasswordHash, Permission, Resource, RoleName, Roles,
     forget::Stamp,
-    limits::{BCRYPT_COSTS, HASH_MEMORY_KIB_MAX, HASH_PASSES_MAX},
+    limits::{BCRYPT_COSTS, HASH_MEMORY_KIB_MAX, HASH_PASSES_MAX, SHA_CRYPT_ROUNDS},
     password::Function,
     roles::{Entry, Flag, Grant, Register, Revocation, Role},
 };
@@ -114,6 +114,11 @@ fn put_role(out: &mut Vec<u8>, role: &Role, put_stamp: impl Fn(&mut Vec<u8>, Sta
             out.put_u32_le(passes);
         }
         Some(Function::Bcrypt { cost }) => out.put_slice(&[2, cost]),
+        Some(Function::ShaCrypt { rounds, text }) => {
+            out.put_u8(3);
+            out.put_u32_le(rounds);
+            out.put_slice(&text);
+        }
     }
     if let Some(PasswordHash { salt, hash, .. }) = &role.password.value {
         out.put_slice(salt);
@@ -218,6 +223,10 @@ impl<'a> Reader<'a> {
                 passes: self.0.u32().ok().filter(|it| *it <= HASH_PASSES_MAX)?,
             },
             2 => Function::Bcrypt { cost: self.0.u8().ok().filter(|it| BCRYPT_COSTS.contains(it))? },
+            3 => Function::ShaCrypt {
+                rounds: self.0.u32().ok().filter(|it| SHA_CRYPT_ROUNDS.contains(it))?,
+                text: self.0.array().ok()?,
+            },
             _ => return None,
         };
         Some(Some(PasswordHash { function, salt: self.0.array().ok()?, hash: self.0.array().ok()? }))

@@ -96,7 +96,8 @@ impl Access {
         let hash = found.as_ref().and_then(|principal| principal.password.as_ref());
         let is_right = self.0.passwords.verify(client, role, hash.unwrap_or(&PasswordHash::NONE), password).await?;
         // The password may have been changed during the check.
-        let now = self.find(role).filter(|now| is_right && hash.is_some() && now.password.as_ref() == hash);
+        let now = self.rights().by_password.get(role).cloned();
+        let now = now.filter(|now| is_right && now.can_login && now.password.as_ref() == hash);
         now.ok_or_else(|| AccessError::WrongPassword { role: role.into() })
     }
 

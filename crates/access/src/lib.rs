@@ -11,6 +11,7 @@ mod flood;
 mod forget;
 pub mod form;
 mod handle;
+mod limited;
 pub mod limits;
 mod machine;
 mod name;
@@ -24,7 +25,7 @@ mod throttle;
 mod views;
 
 pub use actor::{AccessConfig, AccessHandles, RoleStore, Spawn, spawn};
-pub use change::{Change, ChangeContext, Privilege, RoleOptions, need_superuser};
+pub use change::{Change, ChangeContext, OTHER_PASSWORD, Privilege, RoleOptions, need_superuser};
 pub use error::AccessError;
 pub use handle::{Access, Credentials};
 pub use kula_schema::Audit;

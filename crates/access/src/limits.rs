@@ -26,6 +26,10 @@ pub const HASH_MEMORY_KIB_MAX: u32 = 64 << 10;
 pub const HASH_PASSES_MAX: u32 = 8;
 /// Costs of a bcrypt hash. Cassandra's default is 10, and a check at 14 takes about a second.
 pub const BCRYPT_COSTS: std::ops::RangeInclusive<u8> = 4..=14;
+/// Rounds of a SHA-crypt hash. ScyllaDB takes 5,000, and a check of the most takes about as long as one of Argon2id.
+pub(crate) const SHA_CRYPT_ROUNDS: std::ops::RangeInclusive<u32> = 1_000..=100_000;
+/// Each round reads the password, so libxcrypt, which ScyllaDB uses, takes no longer one.
+pub(crate) const SHA_CRYPT_PASSWORD_BYTES_MAX: usize = 512;
 /// The highest cost whose check, at 60 ms, takes its turn like one of Argon2id.
 pub(crate) const BCRYPT_COST_USUAL: u8 = 10;
 
@@ -91,3 +95,6 @@ pub const LEASE: Duration = Duration::from_secs(20);
 const _: () = assert!(4 * ADDED_BYTES_MAX <= kula_wire::limits::BODY_BYTES_MAX);
 const _: () = assert!(4 * COMPARE_EVERY.as_secs() < LEASE.as_secs());
 const _: () = assert!(COMPARE_EVERY_MAX.as_secs() + 3 * COMPARE_TIMEOUT.as_secs() < LEASE.as_secs());
+
+/// Grants that the answer to a revocation names. It must fit a header of HTTP.
+pub(crate) const SOURCES_NAMED_MAX: usize = 8;

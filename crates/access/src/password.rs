@@ -1,9 +1,11 @@
-//! Passwords and their hashes: Argon2id (RFC 9106), and bcrypt for those that come from Cassandra. Pure, and slow by design, so
-//! only `access/passwords` hashes.
+//! Passwords and their hashes: Argon2id (RFC 9106), and bcrypt and SHA-crypt for those that come from Cassandra and ScyllaDB.
+//! Pure, and slow by design, so only `access/passwords` hashes.
 
 use crate::{
     AccessError,
-    limits::{BCRYPT_COSTS, HASH_MEMORY_KIB, HASH_PASSES, PASSWORD_BYTES_MAX},
+    limits::{
+        BCRYPT_COSTS, HASH_MEMORY_KIB, HASH_PASSES, PASSWORD_BYTES_MAX, SHA_CRYPT_PASSWORD_BYTES_MAX, SHA_CRYPT_ROUNDS,
+    },
 };
 use argon2::{Algorithm, Argon2, Params, Version};
 use base64::{
@@ -12,6 +14,7 @@ use base64::{
     engine::{GeneralPurpose, general_purpose::NO_PAD},
 };
 use constant_time_eq::constant_time_eq_32;
+use sha_crypt::{Params as Rounds, PasswordHashRef, PasswordVerifier, ShaCrypt};
 use std::fmt;
 
 /// The bytes of a password that bcrypt reads, and those of its result that a hash keeps.
@@ -39,8 +42,18 @@ pub struct PasswordHash {
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Function {
-    Argon2 { memory_kib: u32, passes: u32 },
-    Bcrypt { cost: u8 },
+    Argon2 {
+        memory_kib: u32,
+        passes: u32,
+    },
+    Bcrypt {
+        cost: u8,
+    },
+    /// SHA-crypt with SHA-512. The salt is text that is filled up with zeros, and `PasswordHash::hash` is a digest of `text`.
+    ShaCrypt {
+        rounds: u32,
+        text: [u8; 86],
+    },
 }
 
 impl Password {
@@ -53,11 +66,12 @@ impl Password {
 
     /// The value of `HASHED PASSWORD`.
     pub fn hashed(text: &str) -> Result<Password, AccessError> {
-        PasswordHash::of_bcrypt(text).map(|hash| Password(Given::Hashed(hash)))
+        PasswordHash::parse(text).map(|hash| Password(Given::Hashed(hash)))
     }
 
-    pub(crate) fn is_hashed(&self) -> bool {
-        matches!(self.0, Given::Hashed(_))
+    /// The hash, if the client has computed it.
+    pub(crate) fn given_hash(&self) -> Option<&PasswordHash> {
+        if let Given::Hashed(hash) = &self.0 { Some(hash) } else { None }
     }
 }
 
@@ -78,8 +92,39 @@ impl PasswordHash {
         Some(PasswordHash { hash: salted.compute(password)?, ..salted })
     }
 
-    /// Reads `$2a$10$` and the 53 characters of salt and hash. No error repeats the text, which may be a password.
-    pub fn of_bcrypt(text: &str) -> Result<PasswordHash, AccessError> {
+    /// Reads a hash in the form of `crypt`. No error repeats the text, which may be a password.
+    pub fn parse(text: &str) -> Result<PasswordHash, AccessError> {
+        text.strip_prefix("$6$").map_or_else(|| PasswordHash::of_bcrypt(text), PasswordHash::of_sha_crypt)
+    }
+
+    /// Reads the optional `rounds=N$`, the salt, `$` and the hash.
+    fn of_sha_crypt(fields: &str) -> Result<PasswordHash, AccessError> {
+        let read = || {
+            let (rounds, rest) = match fields.strip_prefix("rounds=") {
+                Some(rest) => rest.split_once('$').and_then(|(rounds, rest)| Some((rounds.parse().ok()?, rest)))?,
+                None => (Rounds::RECOMMENDED_ROUNDS, fields),
+            };
+            let is_plain = |part: &str| part.bytes().all(|it| it.is_ascii_alphanumeric() || b"./".contains(&it));
+            let (given, text) =
+                rest.split_once('$').filter(|(salt, text)| !salt.is_empty() && is_plain(salt) && is_plain(text))?;
+            let (function, mut salt) = (Function::ShaCrypt { rounds, text: text.as_bytes().try_into().ok()? }, [0; 16]);
+            salt.get_mut(..given.len())?.copy_from_slice(given.as_bytes());
+            SHA_CRYPT_ROUNDS.contains(&rounds).then(|| PasswordHash {
+                function,
+                salt,
+                hash: blake3::hash(text.as_bytes()).into(),
+            })
+        };
+        let (least, most) = SHA_CRYPT_ROUNDS.into_inner();
+        read().ok_or_else(|| {
+            AccessError::invalid(format!(
+                "a hashed password with $6$ has {least} to {most} rounds, a salt of up to 16 characters and 86 more"
+            ))
+        })
+    }
+
+    /// Reads `$2a$10$` and the 53 characters of salt and hash.
+    fn of_bcrypt(text: &str) -> Result<PasswordHash, AccessError> {
         // As in jBCrypt, the unused bits of a last character may have any value.
         let base64 = GeneralPurpose::new(&BCRYPT, NO_PAD.with_decode_allow_trailing_bits(true));
         let read = || {
@@ -90,7 +135,8 @@ impl PasswordHash {
             hash[..BCRYPT_HASH_BYTES].copy_from_slice(&own);
             Some((cost.parse().ok()?, base64.decode(salt).ok()?.try_into().ok()?, hash))
         };
-        let form = "a hashed password is one of bcrypt: 60 characters that begin with $2a$, $2b$ or $2y$";
+        let form =
+            "a hashed password is one of bcrypt, 60 characters that begin with $2a$, $2b$ or $2y$, or begins with $6$";
         let (cost, salt, hash) = read().ok_or_else(|| AccessError::invalid(form))?;
         if !BCRYPT_COSTS.contains(&cost) {
             let (least, most) = BCRYPT_COSTS.into_inner();
@@ -121,6 +167,14 @@ impl PasswordHash {
                 let input = Vec::from_iter(password.iter().copied().chain([0]).take(BCRYPT_INPUT_BYTES));
                 let output = bcrypt::bcrypt(cost.into(), self.salt, &input);
                 hash[..BCRYPT_HASH_BYTES].copy_from_slice(&output[..BCRYPT_HASH_BYTES]);
+            }
+            Function::ShaCrypt { .. } if password.len() > SHA_CRYPT_PASSWORD_BYTES_MAX => return None,
+            Function::ShaCrypt { rounds, text } => {
+                let (salt, text) =
+                    (str::from_utf8(&self.salt).ok()?.trim_end_matches('\0'), str::from_utf8(&text).ok()?);
+                let whole = format!("$6$rounds={rounds}${salt}${text}");
+                ShaCrypt::SHA512.verify_password(password, PasswordHashRef::new(&whole).ok()?).ok()?;
+                hash = self.hash;
             }
         }
         Some(hash)
@@ -153,6 +207,24 @@ mod tests {
         assert_eq!(["old secre", "old secret ", "old secret\0old secret", OLD_SECRET].map(takes), [false; 4]);
         assert!(!hash.matches(&Password::hashed(OLD_SECRET).unwrap()));
         assert_eq!(PasswordHash::of_bcrypt(&OLD_SECRET.replace("$2a", "$2y")).unwrap(), hash);
+    }
+
+    #[test]
+    fn a_hash_of_scylla_takes_its_password_and_no_other() {
+        // `openssl passwd -6` has made these.
+        for text in [
+            "$6$Gk3.p/9aZq0Lw8Xe$cQQwrsfgvnRABb6Ib4tflkLzzo4RWxvZP7yhcT8A9ZO6TNsaZi.lXKrjJY0N/Srmcak7Ismat3pipPK8979IA.",
+            "$6$rounds=1000$ab$K1RudRUO3FCVrXgWyTK9XXKyhvnEl4jD2zbKInC3DrEiQ.r7uhqR2FobBO8WlZ1MyhrkVSFKNvJceLIZrMkH8/",
+        ] {
+            let hash = PasswordHash::parse(text).unwrap();
+            let takes = |text: &str| hash.matches(&Password::new(text.as_bytes()).unwrap());
+            assert_eq!(["old secret", "old secre", "old secret\0", text].map(takes), [true, false, false, false]);
+            for bad in
+                [&text[..text.len() - 1], &text.replace("$6$", "$6$rounds=999999999$"), &text.replace("$6$", "$5$")]
+            {
+                assert!(PasswordHash::parse(bad).is_err(), "{bad}");
+            }
+        }
     }
 
     #[test]

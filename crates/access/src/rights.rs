@@ -13,14 +13,18 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub struct Rights {
     pub(crate) principals: Map<RoleName, Arc<Principal>>,
+    /// The roles with a password once more, for the logins that it has proved.
+    pub(crate) by_password: Map<RoleName, Arc<Principal>>,
 }
 
 /// A role as requests see it.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Principal {
     pub(crate) created: Timestamp,
     pub(crate) can_login: bool,
     pub(crate) password: Option<PasswordHash>,
+    /// Whether the login has shown that password, and so ends with it.
+    is_by_password: bool,
     /// By `Limit`; 0 is no limit.
     pub(crate) limits: [u64; Limit::ALL.len()],
     /// Whether the role or one of its roles is a superuser.
@@ -58,6 +62,7 @@ impl Rights {
                 created,
                 can_login: role.login.is_set(),
                 password: role.password.value.clone(),
+                is_by_password: false,
                 limits: role.limits.each_ref().map(|limit| limit.value),
                 is_superuser: grants.iter().any(|grants| grants.is_superuser),
                 audit: grants.iter().map(|grants| grants.audit).max().unwrap_or_default(),
@@ -67,17 +72,27 @@ impl Rights {
             (name.clone(), Arc::new(principal))
         };
         let operator = (RoleName::operator(), Arc::new(Principal::operator()));
-        Rights { principals: roles.iter().map(principal).chain([operator]).collect() }
+        let principals = Map::from_iter(roles.iter().map(principal).chain([operator]));
+        let proved = |it: &Principal| (it.name().clone(), Arc::new(Principal { is_by_password: true, ..it.clone() }));
+        let by_password = principals.values().filter(|it| it.password.is_some()).map(|it| proved(it)).collect();
+        Rights { principals, by_password }
     }
 
     pub fn get(&self, name: &str) -> Option<&Arc<Principal>> {
         self.principals.get(name)
     }
 
-    /// The present state of a role that logged in earlier, unless it was dropped or may no longer log in.
+    /// The present state of a role that logged in earlier, unless it was dropped, may no longer log in, or has lost the
+    /// password of that login.
     pub fn current(&self, earlier: &Principal) -> Result<&Arc<Principal>, AccessError> {
-        let same = self.get(earlier.name().as_str()).filter(|now| now.created == earlier.created && now.can_login);
-        same.ok_or_else(|| AccessError::NoLogin { role: earlier.name().to_string() })
+        let (name, known) = (earlier.name(), if earlier.is_by_password { &self.by_password } else { &self.principals });
+        let same = known.get(name.as_str()).filter(|now| now.created == earlier.created && now.can_login);
+        match same.ok_or_else(|| AccessError::NoLogin { role: name.to_string() })? {
+            now if now.is_by_password && now.password != earlier.password => {
+                Err(AccessError::WrongPassword { role: name.to_string() })
+            }
+            now => Ok(now),
+        }
     }
 
     pub(crate) fn find(&self, name: &str) -> Result<&Arc<Principal>, AccessError> {
@@ -138,6 +153,7 @@ impl Principal {
             created: Timestamp::MIN,
             can_login: true,
             password: None,
+            is_by_password: false,
             limits: Default::default(),
             is_superuser: true,
             audit: Audit::None,
@@ -157,11 +173,6 @@ impl Principal {
     /// The requests of this role that are recorded, whatever their tables ask for.
     pub fn audit(&self) -> Audit {
         self.audit
-    }
-
-    /// Whether the role still has the password of its `earlier` state.
-    pub fn has_password_of(&self, earlier: &Principal) -> bool {
-        self.password == earlier.password
     }
 
     pub(crate) fn is_operator(&self) -> bool {

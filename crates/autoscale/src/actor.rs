@@ -461,7 +461,7 @@ mod tests {
 
     /// The view of a member that hears no other.
     fn seen_by(number: u32, ring: &Ring) -> ClusterView {
-        let membership = Membership { me: id(number), cut_off: false, nodes: Default::default() };
+        let membership = Membership { me: id(number), cut_off: false, lacks_roles_of: None, nodes: Default::default() };
         seen(ring, &membership, id(number), Mono::default(), &BTreeMap::new())
     }
 

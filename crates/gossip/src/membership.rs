@@ -25,6 +25,8 @@ pub struct Membership {
     pub me: NodeId,
     /// This node hears fewer than half of the voters, and so declares nobody down.
     pub cut_off: bool,
+    /// A voter whose clients log in, while those of this node do not.
+    pub lacks_roles_of: Option<NodeId>,
     /// All known nodes, this one among them.
     pub nodes: BTreeMap<NodeId, PeerView>,
 }
@@ -140,7 +142,12 @@ impl Membership {
     /// A membership of this node only.
     pub fn alone(introduction: Introduction, about: About) -> Self {
         let me = introduction.node;
-        Membership { me, cut_off: false, nodes: BTreeMap::from([(me, PeerView::up(introduction, about))]) }
+        Membership {
+            me,
+            cut_off: false,
+            lacks_roles_of: None,
+            nodes: BTreeMap::from([(me, PeerView::up(introduction, about))]),
+        }
     }
 
     pub fn get(&self, node: NodeId) -> Option<&PeerView> {

@@ -41,6 +41,10 @@ impl FactKey {
     pub const AUDIT_FAILS: FactKey = FactKey(17);
     /// One byte if a node runs with `encryption.allow_plain`. Otherwise absent.
     pub const ALLOWS_PLAIN: FactKey = FactKey(18);
+    /// The end of a connected client's certificate that needs renewal, in the form of `CERTIFICATE`, and then its name.
+    pub const EXPIRING_CLIENT: FactKey = FactKey(19);
+    /// One byte if a node runs with `auth.roles`. Otherwise absent.
+    pub const HAS_ROLES: FactKey = FactKey(20);
 }
 
 /// The ring that a node holds.

@@ -21,6 +21,8 @@ pub struct HostNames {
     pub known: Vec<String>,
     /// Whether programs may use other names too. Pages never may.
     pub any: bool,
+    /// The same for names without a dot, such as those of containers, which no site on the internet has.
+    pub any_without_dot: bool,
 }
 
 /// The headers with which a browser describes the sender of a request. All of them may be missing.
@@ -39,12 +41,14 @@ impl HostNames {
     pub fn check(&self, method: &Method, sender: Sender<'_>) -> Result<(), Refusal> {
         let Sender { host, origin, site, .. } = sender;
         let has_known_host = host.is_none_or(|host| self.knows(without_port(host)));
-        if !has_known_host && !self.any {
+        let is_local = self.any_without_dot && host.is_some_and(|host| !host.contains('.'));
+        if !has_known_host && !self.any && !is_local {
             return Err(Refusal::ForeignHost { host: shown(host) });
         }
         // The page came from the host that the request goes to, and from a name that nobody else can own.
         let is_own = |origin: &str| {
-            let authority = origin.split_once("://").map(|(_, authority)| authority);
+            let uri = origin.parse::<actix_web::http::Uri>().unwrap_or_default();
+            let authority = uri.scheme().and(uri.authority()).map(|authority| authority.as_str());
             has_known_host && host.zip(authority).is_some_and(|(host, authority)| host.eq_ignore_ascii_case(authority))
         };
         if origin.is_some_and(|origin| !is_own(origin)) {
@@ -120,7 +124,8 @@ mod tests {
 
     #[test]
     fn programs_are_served_and_foreign_pages_are_not() {
-        let on_loopback = HostNames { known: vec!["n1".into(), ".example.org".into()], any: false };
+        let on_loopback =
+            HostNames { known: vec!["n1".into(), ".example.org".into()], any: false, any_without_dot: false };
         let on_a_network = HostNames { any: true, ..on_loopback.clone() };
         let story = [
             // Programs.

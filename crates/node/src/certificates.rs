@@ -6,7 +6,7 @@ use actix::prelude::{Actor, AsyncContext};
 use kula_actor::{Gauge, KulaContext, MailboxConfig, OnPanic, child, supervised};
 use kula_gossip::{FactKey, Gossip};
 use kula_operator::codes;
-use kula_tls::{CertificateError, Identity, NodeTls, Reload, date, limits::RELOAD_EVERY};
+use kula_tls::{CertificateError, ExpiringClient, Identity, NodeTls, Reload, date, limits::RELOAD_EVERY};
 use slog::{Logger, info, warn};
 use std::time::{Duration, SystemTime};
 
@@ -45,6 +45,8 @@ struct CertificatesActor {
     failures: u32,
     /// Time of the last warning about the present certificate.
     warned: Option<SystemTime>,
+    /// The client that the other nodes were last told of.
+    announced: Option<ExpiringClient>,
 }
 
 /// Adds the actor, if TLS is on. `host` is the name or address that clients are told.
@@ -67,6 +69,7 @@ pub(crate) fn watch(base: &mut Base, gossip: &Gossip, host: &str) {
         log,
         failures: 0,
         warned: None,
+        announced: None,
     };
     // A thread of its own, because a mounted directory may be slow.
     let (mailbox, thread) = (MailboxConfig::default(), base.threads.start(c"certificates"));
@@ -91,6 +94,15 @@ impl CertificatesActor {
             Ok(Reload::Unchanged) | Err(_) => {}
         }
         self.warn_of_expiry(now);
+        let client = self.tls.review(now);
+        if client != self.announced {
+            let fact = client.iter().flat_map(|ExpiringClient { name, expires }| {
+                let seconds = expires.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
+                seconds.to_le_bytes().into_iter().chain(name.bytes())
+            });
+            self.gossip.announce(FactKey::EXPIRING_CLIENT, fact.collect());
+            self.announced = client;
+        }
     }
 
     fn publish(&mut self) {

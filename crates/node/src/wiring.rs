@@ -264,6 +264,9 @@ fn cluster(
     if config.encryption.allow_plain {
         gossip.announce(kula_gossip::FactKey::ALLOWS_PLAIN, vec![1].into());
     }
+    if config.auth.roles {
+        gossip.announce(kula_gossip::FactKey::HAS_ROLES, vec![1].into());
+    }
     let hlc = parts.hlc.clone();
     let control = layers::control(base, &peers, &gossip, parts);
     Ok(Cluster { me: identity.node, name: config.node.name.as_str().into(), hlc, peers, gossip, control })
@@ -373,6 +376,9 @@ fn access(
     operator: Operator,
 ) -> Result<AccessHandles, StartError> {
     let Cluster { peers, gossip, control, .. } = cluster;
+    if !config.auth.roles && roles != Roles::default() {
+        operator.expect_roles();
+    }
     let parts = AccessParts { config: config.auth.clone(), roles, operator };
     Ok(layers::access(base, peers, gossip, control, parts).map_err(|_| RingError::Entropy)?)
 }

@@ -40,7 +40,10 @@ use kula_wire::verbs::status::{AskIncomplete, AskView, Health, IncompleteRanges,
 use serde_json::Value;
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -94,6 +97,7 @@ pub struct Operator {
     pub(crate) footprints: Arc<Mutex<crate::usage::KnownFootprints>>,
     pub(crate) probed: Arc<crate::stopping::Probed>,
     pub(crate) load: Arc<crate::load::LoadWatch>,
+    expects_roles: Arc<AtomicBool>,
     pub(crate) started: Mono,
     build: crate::Build,
 }
@@ -130,6 +134,7 @@ impl Operator {
             footprints: Arc::default(),
             probed: Arc::default(),
             load: Arc::default(),
+            expects_roles: Arc::default(),
             started,
             build: crate::Build::default(),
         };
@@ -267,13 +272,39 @@ impl Operator {
 
     /// Whether this node takes requests now.
     pub fn is_serving(&self) -> bool {
-        self.parts.readiness.is_ready() && self.parts.peers.refused_by().is_none()
+        self.parts.readiness.is_ready() && self.refused_by().is_none()
     }
 
-    /// The member that refuses this node because of its data directory, and the reason, as a sentence. A refused node
-    /// serves no requests.
+    /// The member that refuses this node because of its data directory or its lack of roles, and the reason, as a sentence.
+    /// A refused node serves no requests.
     pub fn refused_by(&self) -> Option<String> {
-        self.parts.peers.refused_by().map(|by| format!("{} refuses this node: {}", by.peer, by.why))
+        let of_directory = self.parts.peers.refused_by().map(|by| format!("{} refuses this node: {}", by.peer, by.why));
+        of_directory.or_else(|| self.lacks_roles())
+    }
+
+    /// Makes a node without `auth.roles` serve nobody until it has heard that another member has none either. Its stored
+    /// roles show that the cluster once had logins.
+    pub fn expect_roles(&self) {
+        self.expects_roles.store(true, Ordering::Relaxed);
+    }
+
+    fn lacks_roles(&self) -> Option<String> {
+        let membership = self.parts.gossip.membership().peek();
+        if let Some(member) = membership.lacks_roles_of {
+            return Some(format!(
+                "{} asks clients to log in, and this node lacks auth.roles",
+                membership.name_of(member)
+            ));
+        }
+        let is_alone = || {
+            let ring = self.parts.ring.peek();
+            let mut others = ring.nodes.iter().filter(|node| node.id != self.parts.me).peekable();
+            others.peek().is_some()
+                && others.all(|node| membership.get(node.id).is_none_or(|it| it.format_newest().is_none()))
+        };
+        (self.expects_roles.load(Ordering::Relaxed) && is_alone()).then(|| {
+            "this node has stored roles, lacks auth.roles, and has not heard whether the others have it".into()
+        })
     }
 
     /// The reason why this node has no ring yet, as a sentence.

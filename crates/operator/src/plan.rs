@@ -794,7 +794,7 @@ mod tests {
             view.state = if node.name == "n2" { state_of_n2 } else { view.state };
             (id, view)
         };
-        Membership { me: id(1), cut_off: false, nodes: ring.nodes.iter().map(view).collect() }
+        Membership { me: id(1), cut_off: false, lacks_roles_of: None, nodes: ring.nodes.iter().map(view).collect() }
     }
 
     #[test]

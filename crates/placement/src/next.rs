@@ -43,6 +43,11 @@ impl Ring {
         self.format >= 8
     }
 
+    /// Whether members read the hashes of SHA-crypt among the roles.
+    pub fn reads_sha_crypt(&self) -> bool {
+        self.format >= 8
+    }
+
     /// Whether the identity file has the generations of the shards, so that a start notices one that went back.
     pub fn records_shards(&self) -> bool {
         self.format >= 8

@@ -92,14 +92,9 @@ impl<'a> Caller<'a> {
         Client { protocol: Protocol::Binary, address: self.address, role }
     }
 
-    /// The role as it is now. A new password ends a login with the old one, as in HTTP.
+    /// The role as it is now.
     pub fn resume(&self, access: &Access) -> Result<Arc<Principal>, AccessError> {
-        let earlier = self.principal.as_ref().ok_or(AccessError::LoginNeeded)?;
-        let now = access.resume(earlier)?;
-        if self.has_sent_password && !now.has_password_of(earlier) {
-            return Err(AccessError::WrongPassword { role: now.name().to_string() });
-        }
-        Ok(now)
+        access.resume(self.principal.as_ref().ok_or(AccessError::LoginNeeded)?)
     }
 
     /// The role as it is now, even if it may not log in, or else as it was at the login.

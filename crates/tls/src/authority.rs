@@ -314,7 +314,7 @@ pub(crate) fn new_key() -> Result<KeyPair, rcgen::Error> {
 
 fn authority_params(key: &KeyPair, now: SystemTime) -> CertificateParams {
     // Every stranger can read this name, so it tells nothing about the cluster. The key makes it unique.
-    let unique: String = key.public_key_raw().iter().rev().take(8).map(|byte| format!("{byte:02x}")).collect();
+    let unique = data_encoding::HEXLOWER.encode(&Vec::from_iter(key.public_key_raw().iter().rev().take(8).copied()));
     let mut params = CertificateParams::default();
     set_name_and_dates(&mut params, &format!("Kula CA {unique}"), now, LIFETIME_MAX);
     // The one authority below this one is its successor.

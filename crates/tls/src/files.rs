@@ -35,17 +35,20 @@ pub(crate) struct Pair {
     pub key: PemFile,
 }
 
+/// Whether other users have access to the file of a secret key. As in PostgreSQL, the group may read it only if root owns it,
+/// which is how orchestrators mount secrets.
+pub fn is_exposed(metadata: &fs::Metadata) -> bool {
+    metadata.mode() & if metadata.uid() == 0 { 0o007 } else { 0o077 } != 0
+}
+
 impl PemFile {
     pub fn read(path: PathBuf) -> Result<PemFile, CertificateError> {
         PemFile::read_with_metadata(path).map(|(file, _)| file)
     }
 
-    /// Reads a private key. As in PostgreSQL, the group may read it only if root owns it, which is how orchestrators
-    /// mount secrets.
     pub fn read_key(path: PathBuf) -> Result<PemFile, CertificateError> {
         let (file, metadata) = PemFile::read_with_metadata(path)?;
-        let forbidden = if metadata.uid() == 0 { 0o007 } else { 0o077 };
-        if metadata.mode() & forbidden != 0 {
+        if is_exposed(&metadata) {
             return Err(CertificateError::KeyExposed { file: file.path, mode: metadata.mode() & 0o777 });
         }
         Ok(file)

@@ -12,6 +12,8 @@ mod error;
 mod files;
 pub mod limits;
 mod node;
+mod proofs;
+mod settings;
 mod stream;
 #[cfg(test)]
 mod tests;
@@ -20,7 +22,8 @@ pub use authority::{Authority, Issued, Subject};
 pub use client::{ClientPem, ClientTls, Credentials, Login};
 pub use enrolment::{Enrolment, Signed, Standing};
 pub use error::{CertificateError, HandshakeError};
-pub use node::{ClientHandshake, Identity, NodeTls, PeerName, Reload};
+pub use files::is_exposed;
+pub use node::{ClientHandshake, ExpiringClient, Identity, NodeTls, PeerName, Reload};
 pub use stream::part;
 
 use rustls::{crypto::CryptoProvider, pki_types::UnixTime};

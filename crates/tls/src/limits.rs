@@ -14,6 +14,10 @@ pub const FILE_BYTES_MAX: u64 = 1 << 20;
 pub const RELOAD_EVERY: Duration = Duration::from_secs(1);
 /// Time before its end from which a certificate is reported, and renewed by `kula cert rotate`.
 pub const EXPIRES_SOON: Duration = Duration::from_secs(30 * DAY_SECONDS);
+/// A client's certificate with a shorter life is renewed by a program, so only its last third is reported.
+pub(crate) const SHORT_LIFE: Duration = Duration::from_secs(3 * DAY_SECONDS);
+/// Time for which a client's expiring certificate is still reported after its connection. Some clients connect for one request.
+pub(crate) const REPORTED_FOR: Duration = Duration::from_secs(20);
 /// A new certificate is valid from this long ago, for machines whose clocks are behind.
 pub const BACKDATED_BY: Duration = Duration::from_secs(3_600);
 /// Default lifetime of a node's or a client's certificate.

@@ -1,40 +1,28 @@
 //! The TLS of one node: its certificate directory, checked, and the handshakes at its ports.
 //!
-//! New files replace the settings as a whole, and only if they pass every check. Open connections keep the keys that they
-//! have agreed on.
+//! New files replace the settings as a whole, and only if they pass every check. An open connection lasts while the
+//! other side's certificate would pass a handshake (`docs/mechanism/security.md`).
 
 use crate::{
     CertificateError, ClientCertificate, HandshakeError,
-    certificate::Certificate,
     files::{CA, Pair, PemFile},
-    limits::{EXPIRES_SOON, HANDSHAKE_TIME_MAX},
-    provider,
-    stream::{Encrypted, part},
+    limits::{EXPIRES_SOON, HANDSHAKE_TIME_MAX, REPORTED_FOR, SHORT_LIFE},
+    proofs::{Binding, Proof, Proofs, Shown, Side, Verdict},
+    settings::{Settings, names_host},
+    stream::{Encrypted, Open, Renew, part},
 };
 use arc_swap::ArcSwap;
+use futures::future::BoxFuture;
 use kula_net::Socket;
-use rustls::{
-    ClientConfig, CommonState, DigitallySignedStruct, RootCertStore, ServerConfig, SignatureScheme,
-    SupportedProtocolVersion,
-    client::{
-        Resumption,
-        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-        verify_server_cert_signed_by_trust_anchor, verify_server_name,
-    },
-    crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature},
-    pki_types::{CertificateDer, ServerName, UnixTime},
-    server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier, danger::ClientCertVerifier},
-    sign::{CertifiedKey, SingleCertAndKey},
-    version::{TLS12, TLS13},
-};
+use rustls::pki_types::ServerName;
 use std::{
-    fmt,
+    fmt, io,
     net::{IpAddr, Ipv4Addr},
     path::{Path, PathBuf},
-    sync::{Arc, OnceLock},
+    sync::{Arc, Mutex, OnceLock, PoisonError},
     time::SystemTime,
 };
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 /// The first byte of every TLS connection: the type of a handshake record (RFC 8446 §5.1).
@@ -56,17 +44,15 @@ pub struct NodeTls {
     directory: PathBuf,
     identity: Identity,
     settings: Arc<ArcSwap<Settings>>,
+    proofs: Arc<Proofs>,
+    /// The client whose certificate ends first among those that are due, and when it was last connected.
+    expiring: Arc<Mutex<Option<(ExpiringClient, SystemTime)>>>,
 }
 
-struct Settings {
-    ca: PemFile,
-    pair: Pair,
-    key: Arc<CertifiedKey>,
-    expires: SystemTime,
-    renewal_due: SystemTime,
-    for_clients: TlsAcceptor,
-    for_peers: TlsAcceptor,
-    to_peers: TlsConnector,
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ExpiringClient {
+    pub name: String,
+    pub expires: SystemTime,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,7 +63,7 @@ pub enum Reload {
 
 /// The name in a peer's certificate. Known before the first byte can be read from the peer's socket.
 #[derive(Clone, Debug, Default)]
-pub struct PeerName(Arc<OnceLock<String>>);
+pub struct PeerName(pub(crate) Arc<OnceLock<String>>);
 
 /// The outcome of a client's handshake.
 pub enum ClientHandshake {
@@ -102,8 +88,14 @@ impl NodeTls {
     /// Reads and checks `ca.crt`, `node.crt` and `node.key`.
     pub fn load(directory: &Path, identity: Identity, now: SystemTime) -> Result<NodeTls, CertificateError> {
         let (ca, pair) = (PemFile::read(directory.join(CA))?, Pair::read(directory, "node")?);
-        let settings = Arc::new(ArcSwap::from_pointee(Settings::new(ca, pair, &identity, now)?));
-        Ok(NodeTls { directory: directory.into(), identity, settings })
+        let settings = Arc::new(ArcSwap::from_pointee(Settings::new(ca, pair, &identity, now, 0)?));
+        Ok(NodeTls {
+            directory: directory.into(),
+            identity,
+            settings,
+            proofs: Arc::default(),
+            expiring: Arc::default(),
+        })
     }
 
     /// Reads the files again. After an error the last good ones stay in use.
@@ -113,8 +105,44 @@ impl NodeTls {
         if current.ca == ca && current.pair == pair {
             return Ok(Reload::Unchanged);
         }
-        self.settings.store(Arc::new(Settings::new(ca, pair, &self.identity, now)?));
+        self.settings.store(Arc::new(Settings::new(ca, pair, &self.identity, now, current.number + 1)?));
         Ok(Reload::Loaded)
+    }
+
+    /// Ends the connections whose certificates no longer pass, and has links renew theirs. Returns the client whose
+    /// certificate needs renewal most.
+    pub fn review(&self, now: SystemTime) -> Option<ExpiringClient> {
+        let settings = self.settings.load();
+        self.expiring.lock().unwrap_or_else(PoisonError::into_inner).take_if(|(_, seen)| *seen + REPORTED_FOR < now);
+        for proof in self.proofs.open() {
+            let mut shown = proof.shown();
+            if shown.judged.1 != settings.number {
+                shown.judged = (settings.end_of(&shown.chain, proof.side, now), settings.number);
+            }
+            proof.judge(match (now <= shown.judged.0, proof.side) {
+                (true, Side::Called) if shown.own != settings.number => Verdict::Outdated,
+                (true, _) => Verdict::Valid,
+                (false, Side::Called) => Verdict::Failing,
+                (false, _) => Verdict::Ended,
+            });
+            if proof.side == Side::Client {
+                self.note_client(&shown, now);
+            }
+        }
+        self.expiring.lock().unwrap_or_else(PoisonError::into_inner).clone().map(|(client, _)| client)
+    }
+
+    fn note_client(&self, Shown { certificate, judged: (expires, _), .. }: &Shown, now: SystemTime) {
+        let life = certificate.expires.duration_since(certificate.valid_from).unwrap_or_default();
+        if now <= *expires && *expires <= now + if life < SHORT_LIFE { life / 3 } else { EXPIRES_SOON } {
+            let mut first = self.expiring.lock().unwrap_or_else(PoisonError::into_inner);
+            if first.as_ref().is_none_or(|(first, _)| *expires <= first.expires) {
+                *first = Some((
+                    ExpiringClient { name: certificate.name.clone().unwrap_or_default(), expires: *expires },
+                    now,
+                ));
+            }
+        }
     }
 
     /// The end of the certificate in use, or of its authorities if they end earlier.
@@ -139,11 +167,17 @@ impl NodeTls {
             if first != HANDSHAKE_RECORD {
                 return Ok(ClientHandshake::Plain { socket, first });
             }
-            let acceptor = self.settings.load().for_clients.clone();
-            let stream = accept(&acceptor, socket, &[first]).await?;
-            let client = presented(stream.get_ref().1).filter(|certificate| !certificate.may_serve);
-            let certificate = client.and_then(|client| client.name).map(|name| ClientCertificate { name });
-            Ok(ClientHandshake::Done { socket: Encrypted::open(stream), certificate })
+            let settings = self.settings.load_full();
+            let stream = accept(&settings.for_clients, socket, &[first]).await?;
+            let shown = settings.shown(&stream)?;
+            shown.iter().for_each(|shown| self.note_client(shown, crate::now()));
+            let client = shown.as_ref().map(|shown| &shown.certificate).filter(|certificate| !certificate.may_serve);
+            let certificate = client.and_then(|client| client.name.clone()).map(|name| ClientCertificate { name });
+            let proof = shown.map(|shown| self.proofs.add(Side::Client, Binding::default(), shown));
+            Ok(ClientHandshake::Done {
+                socket: Box::new(Encrypted::Open(Box::new(Open::new(stream, proof, None)))),
+                certificate,
+            })
         };
         tokio::time::timeout(HANDSHAKE_TIME_MAX, handshake).await.unwrap_or(Err(HandshakeError::Late))
     }
@@ -151,18 +185,40 @@ impl NodeTls {
     /// Encrypts a connection from a peer: TLS 1.3, and a node's certificate is required. The first read or write does
     /// the handshake, so the caller's own time limit covers it.
     pub fn accept_peer(&self, socket: Socket) -> (Socket, PeerName) {
-        let acceptor = self.settings.load().for_peers.clone();
-        of_peer(async move { accept(&acceptor, socket, &[]).await })
+        let (settings, proofs, name) = (self.settings.load_full(), self.proofs.clone(), PeerName::default());
+        let known = name.clone();
+        let handshake = async move {
+            let mut stream = accept(&settings.for_peers, socket, &[]).await?;
+            let shown = settings.of_peer(&stream, &known)?;
+            if stream.get_ref().1.alpn_protocol().is_some() {
+                take_renewal(&mut stream, &proofs, &shown).await.map_err(|error| HandshakeError::of(&error))?;
+            }
+            let proof = proofs.add(Side::Caller, binding(&stream)?, shown);
+            Ok(Open::new(stream, Some(proof), None))
+        };
+        (Box::new(Encrypted::Handshaking(Box::pin(handshake))), name)
     }
 
-    /// As `accept_peer`, for a connection to a peer.
+    /// As `accept_peer`, for a connection to a peer. It ends with the certificate that the peer shows now.
     pub fn connect_peer(&self, socket: Socket) -> (Socket, PeerName) {
-        let connector = self.settings.load().to_peers.clone();
-        of_peer(async move {
-            // `AnyHost` ignores this name, and an address is never sent.
-            let connected = connector.connect(ServerName::from(IpAddr::V4(Ipv4Addr::UNSPECIFIED)), socket).await;
-            connected.map(TlsStream::from).map_err(|error| HandshakeError::of(&error))
-        })
+        self.connect_link(socket, || Box::pin(async { Err(io::ErrorKind::Unsupported.into()) }))
+    }
+
+    /// As `connect_peer`, for a connection that outlasts the renewal of certificates. `dial` connects to the same peer again.
+    pub fn connect_link(
+        &self,
+        socket: Socket,
+        dial: impl Fn() -> BoxFuture<'static, io::Result<Socket>> + Send + 'static,
+    ) -> (Socket, PeerName) {
+        let (settings, proofs, name) = (self.settings.load_full(), self.proofs.clone(), PeerName::default());
+        let (known, present) = (name.clone(), self.settings.clone());
+        let renew: Renew = Box::new(move |proof| Box::pin(renew(proof, dial(), present.load_full())));
+        let handshake = async move {
+            let stream = connect(&settings.to_peers, socket).await?;
+            let proof = proofs.add(Side::Called, binding(&stream)?, settings.of_peer(&stream, &known)?);
+            Ok(Open::new(stream, Some(proof), Some(renew)))
+        };
+        (Box::new(Encrypted::Handshaking(Box::pin(handshake))), name)
     }
 }
 
@@ -189,165 +245,50 @@ async fn accept(acceptor: &TlsAcceptor, socket: Socket, mut begun: &[u8]) -> Res
     }
 }
 
-/// A socket that passes no byte unless the handshake ends with a node's certificate.
-fn of_peer(
-    handshake: impl Future<Output = Result<TlsStream<Socket>, HandshakeError>> + Send + 'static,
-) -> (Socket, PeerName) {
-    let name = PeerName::default();
-    let known = name.clone();
-    let checked = async move {
-        let stream = handshake.await?;
-        let node = presented(stream.get_ref().1).filter(|certificate| certificate.may_serve);
-        let why = || "the other side's certificate is not a node's".into();
-        let node =
-            node.and_then(|node| node.name).ok_or_else(|| HandshakeError::Certificate { why: why(), code: "K0621" })?;
-        known.0.get_or_init(|| node);
-        Ok(stream)
+async fn connect(connector: &TlsConnector, socket: Socket) -> Result<TlsStream<Socket>, HandshakeError> {
+    // `AnyHost` ignores this name, and an address is never sent.
+    let connected = connector.connect(ServerName::from(IpAddr::V4(Ipv4Addr::UNSPECIFIED)), socket).await;
+    connected.map(TlsStream::from).map_err(|error| HandshakeError::of(&error))
+}
+
+fn binding(stream: &TlsStream<Socket>) -> Result<Binding, HandshakeError> {
+    const LABEL: &[u8] = b"EXPORTER-kula-renewal";
+    let exported = match stream {
+        TlsStream::Client(stream) => stream.get_ref().1.export_keying_material(Binding::default(), LABEL, None),
+        TlsStream::Server(stream) => stream.get_ref().1.export_keying_material(Binding::default(), LABEL, None),
     };
-    (Box::new(Encrypted::Handshaking(Box::pin(checked))), name)
+    exported.map_err(|error| HandshakeError::of(&io::Error::other(error)))
 }
 
-/// The other side's certificate, which rustls has verified.
-fn presented(connection: &CommonState) -> Option<Certificate> {
-    Certificate::parse(connection.peer_certificates()?.first()?).ok()
-}
-
-fn names_host(certificate: &CertificateDer<'_>, host: &str) -> bool {
-    let (Ok(parsed), Ok(host)) = (ParsedCertificate::try_from(certificate), ServerName::try_from(host)) else {
-        return false;
+/// Shows both present certificates on a second connection, which names the first by its binding. The first carries on meanwhile.
+async fn renew(proof: Arc<Proof>, dialled: BoxFuture<'static, io::Result<Socket>>, settings: Arc<Settings>) {
+    let attempt = async {
+        let mut stream = connect(&settings.for_renewal, dialled.await.ok()?).await.ok()?;
+        let shown = settings.of_peer(&stream, &PeerName::default()).ok()?;
+        if stream.get_ref().1.alpn_protocol().is_none() {
+            // This peer takes no renewals, so its link lasts as long as the certificate that it has shown there.
+            proof.shown().own = settings.number;
+        }
+        stream.get_ref().1.alpn_protocol().filter(|_| shown.certificate.name == proof.shown().certificate.name)?;
+        stream.write_all(&proof.binding).await.and(stream.flush().await).ok()?;
+        (stream.read_u8().await.ok()? == 1).then_some(shown)
     };
-    verify_server_name(&parsed, &host).is_ok()
+    match tokio::time::timeout(HANDSHAKE_TIME_MAX, attempt).await {
+        Ok(Some(shown)) => *proof.shown() = shown,
+        _ if proof.verdict() == Verdict::Failing => proof.judge(Verdict::Ended),
+        // The next review asks for another attempt.
+        _ => {}
+    }
+    proof.judge(Verdict::Valid);
 }
 
-impl Identity {
-    fn check(&self, certificate: &Certificate, der: &CertificateDer<'_>, file: &Path) -> Result<(), CertificateError> {
-        let (file, node) = (file.to_owned(), self.node.clone());
-        if !certificate.may_serve || !certificate.may_connect {
-            return Err(CertificateError::NotOfANode { file, node });
-        }
-        if certificate.name.as_ref() != Some(&node) {
-            let named = certificate.name.clone().unwrap_or_default();
-            return Err(CertificateError::OtherNode { file, named, node });
-        }
-        let names_addresses = certificate.hosts.iter().any(|host| host.parse::<IpAddr>().is_ok());
-        let address = self.address.filter(|_| names_addresses).map(|address| address.to_string());
-        match self.advertised.clone().or(address) {
-            Some(host) if !names_host(der, &host) => {
-                Err(CertificateError::OtherHost { file, named: certificate.hosts.clone(), node, host })
-            }
-            Some(_) | None => Ok(()),
-        }
-    }
-}
-
-impl Settings {
-    fn new(ca: PemFile, pair: Pair, identity: &Identity, now: SystemTime) -> Result<Settings, CertificateError> {
-        let (roots, key, file) = (Arc::new(ca.roots()?), Arc::new(pair.certified_key()?), &pair.chain.path);
-        let own = Certificate::of_file(&key.cert[0], file)?;
-        own.check_dates(file, now)?;
-        identity.check(&own, &key.cert[0], file)?;
-        let any_host =
-            Arc::new(AnyHost { roots: roots.clone(), algorithms: provider().signature_verification_algorithms });
-        let at = UnixTime::since_unix_epoch(now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default());
-        let other_authority =
-            |error: rustls::Error| CertificateError::OtherAuthority { file: file.clone(), why: error.to_string() };
-        any_host.verify(&key.cert[0], &key.cert[1..], at).map_err(other_authority)?;
-        let authorities = ca.certificates()?;
-        let ends = authorities.iter().filter_map(|der| Certificate::parse(der).ok()).map(|ca| ca.expires);
-        let expires = ends.max().map_or(own.expires, |end| end.min(own.expires));
-        // An intermediate that has expired already is on no path, or the check above would have failed.
-        let intermediates = key.cert[1..].iter().filter_map(|der| Certificate::parse(der).ok());
-        let expires = intermediates.map(|ca| ca.expires).filter(|end| *end >= now).fold(expires, SystemTime::min);
-
-        let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider());
-        let optional = verifier.clone().allow_unauthenticated().build().map_err(|error| ca.unusable(error))?;
-        let required = verifier.clear_root_hint_subjects().build().map_err(|error| ca.unusable(error))?;
-        let unusable = |error: rustls::Error| pair.chain.unusable(error);
-        let for_clients = acceptor(&[&TLS13, &TLS12], optional, &key).map_err(unusable)?;
-        let for_peers = acceptor(&[&TLS13], required, &key).map_err(unusable)?;
-        let to_peers = connector(any_host, &key).map_err(unusable)?;
-        let lifetime = own.expires.duration_since(own.valid_from).unwrap_or_default();
-        let renewal_due = expires - EXPIRES_SOON.min(lifetime / 3);
-        Ok(Settings { ca, pair, key, expires, renewal_due, for_clients, for_peers, to_peers })
-    }
-}
-
-fn acceptor(
-    versions: &[&'static SupportedProtocolVersion],
-    verifier: Arc<dyn ClientCertVerifier>,
-    key: &Arc<CertifiedKey>,
-) -> Result<TlsAcceptor, rustls::Error> {
-    let mut config = ServerConfig::builder_with_provider(provider())
-        .with_protocol_versions(versions)?
-        .with_client_cert_verifier(verifier)
-        .with_cert_resolver(Arc::new(SingleCertAndKey::from(key.clone())));
-    // A resumed session would skip the check of a certificate that has expired since.
-    config.session_storage = Arc::new(NoServerSessionStorage {});
-    config.send_tls13_tickets = 0;
-    Ok(Arc::new(config).into())
-}
-
-fn connector(verifier: Arc<AnyHost>, key: &Arc<CertifiedKey>) -> Result<TlsConnector, rustls::Error> {
-    let mut config = ClientConfig::builder_with_provider(provider())
-        .with_protocol_versions(&[&TLS13])?
-        .dangerous()
-        .with_custom_certificate_verifier(verifier)
-        .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key.clone())));
-    config.resumption = Resumption::disabled();
-    Ok(Arc::new(config).into())
-}
-
-/// Verifies a server's chain and signature, but not its host. A peer is identified by its name, which transport compares
-/// with its hello, so that nodes may come back at new addresses.
-#[derive(Debug)]
-struct AnyHost {
-    roots: Arc<RootCertStore>,
-    algorithms: WebPkiSupportedAlgorithms,
-}
-
-impl AnyHost {
-    fn verify(
-        &self,
-        certificate: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        now: UnixTime,
-    ) -> Result<(), rustls::Error> {
-        let parsed = ParsedCertificate::try_from(certificate)?;
-        verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, intermediates, now, self.algorithms.all)
-    }
-}
-
-impl ServerCertVerifier for AnyHost {
-    fn verify_server_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        self.verify(certificate, intermediates, now).map(|()| ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
+async fn take_renewal(stream: &mut TlsStream<Socket>, proofs: &Proofs, shown: &Shown) -> io::Result<()> {
+    let mut named = Binding::default();
+    stream.read_exact(&mut named).await?;
+    let is_named = |proof: &Arc<Proof>| {
+        proof.side == Side::Caller && proof.shown().certificate.name == shown.certificate.name && proof.binding == named
+    };
+    let renewed = proofs.open().into_iter().find(is_named).map(|proof| *proof.shown() = shown.clone());
+    stream.write_u8(renewed.is_some().into()).await?;
+    stream.flush().await
 }

@@ -1,11 +1,16 @@
 //! Encrypted sockets. A write may leave bytes in the socket's own buffer, so the writer must flush.
 
-use crate::{HandshakeError, limits::PARTING_TIME_MAX};
+use crate::{
+    HandshakeError,
+    limits::PARTING_TIME_MAX,
+    proofs::{Proof, Verdict},
+};
 use futures::future::BoxFuture;
 use kula_net::Socket;
 use std::{
     io::{self, IoSlice},
     pin::Pin,
+    sync::Arc,
     task::{Context, Poll, ready},
 };
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
@@ -13,23 +18,60 @@ use tokio_rustls::TlsStream;
 
 /// A socket under TLS. Reads and writes first finish the handshake.
 pub(crate) enum Encrypted {
-    Handshaking(BoxFuture<'static, Result<TlsStream<Socket>, HandshakeError>>),
-    Open(Box<TlsStream<Socket>>),
+    Handshaking(BoxFuture<'static, Result<Open, HandshakeError>>),
+    Open(Box<Open>),
     Failed(HandshakeError),
+}
+
+/// Makes one attempt to renew a proof, and gives it its next verdict.
+pub(crate) type Renew = Box<dyn Fn(Arc<Proof>) -> BoxFuture<'static, ()> + Send>;
+
+pub(crate) struct Open {
+    stream: TlsStream<Socket>,
+    /// None if this node does not watch the other side's certificate.
+    proof: Option<Arc<Proof>>,
+    renew: Option<Renew>,
+    renewal: Option<BoxFuture<'static, ()>>,
+}
+
+impl Open {
+    pub fn new(stream: TlsStream<Socket>, proof: Option<Arc<Proof>>, renew: Option<Renew>) -> Open {
+        Open { stream, proof, renew, renewal: None }
+    }
+
+    /// Fails once the proof has ended, and until then carries its renewal on.
+    fn check(&mut self, cx: &mut Context<'_>) -> Result<(), HandshakeError> {
+        let Some(proof) = &self.proof else { return Ok(()) };
+        proof.waker.register(cx.waker());
+        if self.renewal.is_none() && matches!(proof.verdict(), Verdict::Outdated | Verdict::Failing) {
+            self.renewal = self.renew.as_ref().map(|renew| renew(proof.clone()));
+        }
+        self.renewal.take_if(|renewal| renewal.as_mut().poll(cx).is_ready());
+        if proof.verdict() == Verdict::Ended { Err(HandshakeError::ended()) } else { Ok(()) }
+    }
+}
+
+impl HandshakeError {
+    pub(crate) fn ended() -> HandshakeError {
+        let why = "the other side's certificate has expired, or its authority has expired or is no longer trusted";
+        HandshakeError::Certificate { why: why.into(), code: "K0622" }
+    }
 }
 
 impl Encrypted {
     pub fn open(stream: impl Into<TlsStream<Socket>>) -> Socket {
-        Box::new(Encrypted::Open(Box::new(stream.into())))
+        Box::new(Encrypted::Open(Box::new(Open::new(stream.into(), None, None))))
     }
 
     fn poll_open(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Pin<&mut TlsStream<Socket>>>> {
         if let Encrypted::Handshaking(handshake) = self {
             let ended = ready!(handshake.as_mut().poll(cx));
-            *self = ended.map_or_else(Encrypted::Failed, |stream| Encrypted::Open(Box::new(stream)));
+            *self = ended.map_or_else(Encrypted::Failed, |open| Encrypted::Open(Box::new(open)));
         }
         match self {
-            Encrypted::Open(stream) => Poll::Ready(Ok(Pin::new(&mut **stream))),
+            Encrypted::Open(open) => {
+                Poll::Ready(open.check(cx).map(|()| Pin::new(&mut open.stream)).map_err(io::Error::from))
+            }
             Encrypted::Failed(error) => Poll::Ready(Err(error.clone().into())),
             Encrypted::Handshaking(_) => unreachable!("the handshake has ended above"),
         }

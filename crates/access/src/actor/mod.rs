@@ -243,8 +243,7 @@ impl AccessActor {
             )));
         }
         let (rights, schema) = (self.parts.published.rights.load(), self.parts.schema.load());
-        let (at_login, by) = (by, rights.current(by)?);
-        change.check_connection(at_login, by)?;
+        let by = rights.current(by)?;
         change.check(by, &rights)?;
         let mut roles = self.state.roles.clone();
         let (me, now) = (self.parts.peers.me().node, self.parts.clock.wall());
@@ -255,6 +254,13 @@ impl AccessActor {
             return Err(AccessError::invalid(format!(
                 "{name} needs a newer cluster format; run `kula upgrade finalize` first"
             )));
+        }
+        let is_sha_crypt =
+            hash.as_ref().is_some_and(|hash| matches!(hash.function, crate::password::Function::ShaCrypt { .. }));
+        if is_sha_crypt && !self.parts.ring.load().reads_sha_crypt() {
+            return Err(AccessError::invalid(
+                "a $6$ hash needs a newer cluster format; run `kula upgrade finalize` first",
+            ));
         }
         let knows_masks = self.parts.ring.load().has_views_and_masks();
         change.apply(&mut roles, ChangeContext { me, now, schema: &schema, by, hash, knows_masks })?;

@@ -525,3 +525,45 @@ proptest! {
         }
     }
 }
+
+const RESTORED_CHANGES: [&str; 16] = [
+    "create ann login",
+    "create staff",
+    "drop ann",
+    "drop staff",
+    "alter ann nologin",
+    "alter ann login password",
+    "alter staff superuser",
+    "alter staff nosuperuser",
+    "grant staff to ann",
+    "revoke staff from ann",
+    "grant SELECT on kv to staff",
+    "revoke SELECT on kv from staff",
+    "grant SELECT,MODIFY on kv.default to ann",
+    "revoke MODIFY on kv.default from ann",
+    "grant MODIFY on kv to staff",
+    "revoke SELECT on kv.default from ann",
+];
+
+proptest! {
+    #[test]
+    fn restored_roles_have_no_more_than_they_had_and_no_more_than_they_have(
+        [before, after] in [(); 2].map(|()| prop::collection::vec(prop::sample::select(&RESTORED_CHANGES[..]), 0..12)),
+        forgets: bool,
+    ) {
+        let mut node = Node::new(&RESTORED_CHANGES[..2]);
+        before.iter().for_each(|text| drop(node.ask("operator", text)));
+        let source = node.clone();
+        after.iter().for_each(|text| drop(node.ask("operator", text)));
+        node.roles = node.roles.pruned(&node.schema).filter(|_| forgets).unwrap_or(node.roles);
+        let restored = Node { roles: source.roles.limited_by([(&node.roles, &node.schema)].into_iter()), ..source.clone() };
+        let access = |node: &Node| {
+            let can_login = node.rights().get("ann").is_some_and(|ann| ann.can_login);
+            [can_login, node.may("ann", "SELECT", "kv.default"), node.may("ann", "MODIFY", "kv.default")]
+        };
+        for ((has, had), is_restored) in access(&node).into_iter().zip(access(&source)).zip(access(&restored)) {
+            prop_assert!(!is_restored || (has && had));
+        }
+        prop_assert!(!after.is_empty() || restored.roles == source.roles);
+    }
+}

@@ -464,6 +464,11 @@ impl ConnectionTask {
             self.machine.answered(&response);
             self.respond(stream.unwrap_or_default(), &response);
             self.encoded.extend(permit);
+            // Drivers send no heartbeats on a busy connection, and log in again only on a new one.
+            if self.serving == 0 && matches!(response.message, Message::Error(_)) && self.has_lost_login() {
+                self.part(Disconnect::LoginLost);
+                break;
+            }
         }
         Ok(())
     }

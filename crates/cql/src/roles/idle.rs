@@ -21,6 +21,8 @@ pub struct Idle {
     resource: Resource,
     is_conditional: bool,
     warning: String,
+    /// For a revocation on a view, the same permissions on its table.
+    revoked: Option<Privilege>,
 }
 
 impl Idle {
@@ -53,13 +55,14 @@ impl Idle {
             resource,
             is_conditional,
             warning,
+            revoked: None,
         }))
     }
 
     /// A grant or revocation on a materialized view, whose table decides who reads it. None for any other change.
     pub(crate) fn on_view(change: &Change, definitions: &Definitions) -> Option<Idle> {
-        let (Change::Grant { privilege: Privilege::Permissions { on, .. }, role }
-        | Change::Revoke { privilege: Privilege::Permissions { on, .. }, role }) = change
+        let (Change::Grant { privilege: Privilege::Permissions { permissions, on }, role }
+        | Change::Revoke { privilege: Privilege::Permissions { permissions, on }, role }) = change
         else {
             return None;
         };
@@ -71,6 +74,8 @@ impl Idle {
             role: role.clone(),
             permission: Permission::Authorize,
             warning: format!("this statement has no effect: the view {table} has the permissions of {resource}"),
+            revoked: matches!(change, Change::Revoke { .. })
+                .then(|| Privilege::Permissions { permissions: *permissions, on: resource.clone() }),
             resource,
             is_conditional: false,
         })
@@ -86,6 +91,7 @@ impl Idle {
             resource: Resource::Everything,
             is_conditional: false,
             warning: format!("this statement has no effect: {why}"),
+            revoked: None,
         }
     }
 
@@ -104,6 +110,7 @@ impl Idle {
             permission,
             resource: Resource::Role(role.to_string()),
             is_conditional: true,
+            revoked: None,
             warning: format!(
                 "this statement has no effect: Kula has no default superuser, and this node knows no role {role}"
             ),
@@ -116,6 +123,9 @@ impl Idle {
         match rights.get(self.role.as_str()) {
             None if !self.is_conditional => {
                 Err(AccessError::Unknown { resource: Resource::Role(self.role.to_string()) })
+            }
+            Some(holder) if let Some(revoked) = &self.revoked => {
+                revoked.refuse_if_held(holder).map(|()| self.warning.clone())
             }
             _ => Ok(self.warning.clone()),
         }

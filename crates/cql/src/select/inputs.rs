@@ -65,6 +65,8 @@ pub(super) enum Part {
     Slice(Box<[Option<Term>; 2]>, Box<Part>),
     /// The cell of a user type's field, by its position.
     Field(usize),
+    /// The row's marker, which belongs to no column.
+    Marker,
 }
 
 /// The newest value of a key in a bucket.
@@ -119,6 +121,13 @@ impl RowInputs {
     /// The position of a new input that is a date or a lifetime.
     pub fn stamp(&mut self, table: &Table, column: usize, stamp: Stamp, part: Part) -> usize {
         self.add(table, column, Some((stamp, part)))
+    }
+
+    /// The position of a new input that is the timestamp or the TTL of the row's marker.
+    pub fn marker(&mut self, stamp: Stamp) -> usize {
+        let position = self.reserve();
+        self.of_row.insert(0, Input { position, column: 0, stamp: Some((stamp, Part::Marker)) });
+        position
     }
 
     /// The position of a new input that is not taken from a row.
@@ -296,6 +305,9 @@ impl Input {
     fn of(&self, table: &Table, cells: Cells, context: Context) -> Result<Option<Bytes>, Refusal> {
         let column = &table.columns[self.column];
         match (cells, column.location, &self.stamp) {
+            (_, _, Some((stamp, Part::Marker))) => {
+                Ok(cells.marker().and_then(|(times, now)| stamp.of_times(times, now)))
+            }
             (Cells::Stored { row, .. }, ColumnLocation::Static(id) | ColumnLocation::Regular(id), None)
                 if column.ty.is_counter() =>
             {
@@ -369,6 +381,24 @@ fn visible_cells(row: &Row, column: ColumnId, visible_at: Timestamp) -> impl Ite
 }
 
 impl Cells<'_> {
+    /// The times of the row's marker if that is alive, and the time of the read.
+    fn marker(self) -> Option<(Times, Timestamp)> {
+        let (written, expires, now) = match self {
+            Cells::Stored { row, visible_at } => row
+                .marker
+                .as_ref()
+                .filter(|it| it.body.bytes().is_some())
+                .map(|it| (it.key.ts(), it.exp, visible_at))?,
+            Cells::Encoded { row, visible_at, .. } => RowCursor::open(row)?
+                .marker
+                .filter(|it| it.body.is_some())
+                .map(|it| (it.key.ts(), it.exp, visible_at))?,
+            Cells::Sibling { sibling, visible_at } => return Some((sibling.times, visible_at)),
+            Cells::Absent | Cells::Computed(_) => return None,
+        };
+        expires.is_none_or(|expires| expires > now).then_some((Times { written, expires }, now))
+    }
+
     /// Whether a row shows anything. Storage knows no schema, so a stored row may live on cells of dropped columns alone.
     pub fn exist_in(self, table: &Table) -> bool {
         // The row of a view exists with that of its table, also by columns that the view lacks.
@@ -467,6 +497,7 @@ impl Stamp {
                     (now, context),
                 );
             }
+            (Part::Marker, _) => return Ok(None),
             (Part::Field(position), _) => cells::field_path(*position),
             (Part::Element(key), _) => match key.evaluate(context)? {
                 Datum::Value(value) => cells::key_path(&key.ty, &value).map_err(|error| damaged(column, error))?,

@@ -37,7 +37,8 @@ impl Names<'_> {
             TermKind::Call(call) if is_count_rows(call) || is_count_of_constant(call) => "count".into(),
             TermKind::Call(call) => {
                 let function = &*call.function.name.text;
-                let is_plain = self.is_key || matches!(function, "writetime" | "maxwritetime" | "ttl");
+                let is_plain = self.is_key
+                    || matches!(function, "writetime" | "maxwritetime" | "ttl" | "row_writetime" | "row_ttl");
                 format!("{}{function}({})", if is_plain { "" } else { "system." }, self.of_all(&call.arguments))
             }
             // A cast to the type that its value has already is left out.

@@ -66,7 +66,7 @@ impl Needed {
             let bounds: Option<Vec<Bounds>> = match part {
                 Some(Part::Element(key)) => Some(vec![[Some((**key).clone()), Some((**key).clone())]]),
                 Some(Part::Slice(bounds, _)) => Some(vec![(**bounds).clone()]),
-                Some(Part::Whole | Part::Field(_)) => None,
+                Some(Part::Whole | Part::Field(_) | Part::Marker) => None,
                 None if is_tested(position) || scales.is_some() => None,
                 None => uses.remove(&position).and_then(|uses| uses.into_iter().collect()),
             };

@@ -113,6 +113,12 @@ impl Inputs for Finder<'_> {
                         Err(Reason::rule("fromJson(..)", "cannot be shown by a SELECT").into())
                     }
                     ("ttl", _) => self.stamp(Stamp::Ttl, argument()?, markers),
+                    ("row_writetime", _) if call.arguments.is_empty() => {
+                        Ok(Term::input(self.inputs.marker(Stamp::WriteTime), Native::Bigint.into()))
+                    }
+                    ("row_ttl", _) if call.arguments.is_empty() => {
+                        Ok(Term::input(self.inputs.marker(Stamp::Ttl), Native::Int.into()))
+                    }
                     _ => return Ok(None),
                 }
             }

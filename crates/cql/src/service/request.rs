@@ -103,7 +103,7 @@ impl Request {
         match self.shared().parts.access.as_ref().map(admit).transpose() {
             Ok(caller) => self.caller = caller,
             Err(error) => {
-                if let AccessError::NoLogin { role } = &error {
+                if let AccessError::NoLogin { role } | AccessError::WrongPassword { role } = &error {
                     let origin = Origin { role: Some(role), ..self.origin() };
                     origin.report(Some(error.code()), || "a request of a role that cannot log in any more".into());
                 }
@@ -507,15 +507,13 @@ impl Request {
             change,
             &access.rights(),
         ));
-        let outcome = match change.check_connection(self.connection.role.get().unwrap_or(principal), principal) {
-            Ok(()) => {
-                access.change(principal, change.clone(), self.client.ip(), kula_access::limits::AGREE_TIMEOUT).await
-            }
-            refusal => refusal,
-        };
+        let outcome =
+            access.change(principal, change.clone(), self.client.ip(), kula_access::limits::AGREE_TIMEOUT).await;
         self.origin().report(outcome.as_ref().err().map(AccessError::code), || change.to_string());
         if outcome.is_ok() {
             self.warnings.borrow_mut().extend(change.remainder(&access.rights()));
+        } else if matches!(outcome, Err(AccessError::Exists { .. })) {
+            self.warnings.borrow_mut().extend(change.kept_password(&access.rights()));
         }
         match outcome {
             Err(error) if !(is_conditional && roles::is_unmet_condition(&error)) => Err(error),

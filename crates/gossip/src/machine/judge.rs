@@ -146,7 +146,9 @@ impl Machine {
             }
             (node, view)
         };
-        let nodes = self.cluster_state.all().map(view).collect();
-        Membership { me: self.me, cut_off: self.cut_off.since.is_some(), nodes }
+        let nodes = std::collections::BTreeMap::from_iter(self.cluster_state.all().map(view));
+        let has_roles = |node: &NodeId| nodes.get(node).is_some_and(|it| it.facts.contains_key(&FactKey::HAS_ROLES));
+        let lacks_roles_of = self.voters.iter().copied().find(has_roles).filter(|_| !has_roles(&self.me));
+        Membership { me: self.me, cut_off: self.cut_off.since.is_some(), lacks_roles_of, nodes }
     }
 }

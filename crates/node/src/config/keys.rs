@@ -109,7 +109,7 @@ pub const KEYS: &[Key] = &[
     list(
         "listen.http_hosts",
         "",
-        "Host names under which clients reach the HTTP port, .example.org for all below it. Without any: on loopback the node's own names, elsewhere all.",
+        "Host names under which clients reach the HTTP port, .example.org for all below it. Without any: on loopback the node's own names, elsewhere all, or without roles and TLS all that have no dot.",
     ),
     number(
         "listen.http_connections",

@@ -2,10 +2,12 @@
 
 use super::EncryptionError;
 use base64::{Engine, engine::general_purpose::STANDARD};
+use data_encoding::HEXLOWER_PERMISSIVE;
 use kula_disk::encrypted::MasterKey;
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
     io::Read,
+    os::unix::fs::MetadataExt,
     process::{Command, Stdio},
     sync::{Mutex, MutexGuard, PoisonError, mpsc},
     time::Duration,
@@ -116,7 +118,13 @@ impl std::fmt::Debug for KeySource<'_> {
 
 #[allow(clippy::disallowed_methods, reason = "the key lies outside the data directory")]
 fn read_file(path: &str) -> std::io::Result<Vec<u8>> {
-    read_bounded(std::fs::File::open(path)?)
+    let file = std::fs::File::open(path)?;
+    let metadata = file.metadata()?;
+    if metadata.is_file() && kula_tls::is_exposed(&metadata) {
+        let mode = metadata.mode() & 0o777;
+        return Err(std::io::Error::other(format!("other users can read it (mode {mode:03o}); chmod 600 ends that")));
+    }
+    read_bounded(file)
 }
 
 fn read_bounded(input: impl Read) -> std::io::Result<Vec<u8>> {
@@ -156,11 +164,9 @@ fn run(line: &str, timeout: Duration) -> Result<Vec<u8>, Failure> {
 /// A key as hexadecimal digits, in base64, or as it is. 32 bytes that are all letters would be a passphrase.
 fn decode(bytes: &[u8]) -> Option<[u8; 32]> {
     let Ok(text) = str::from_utf8(bytes.trim_ascii()) else { return bytes.try_into().ok() };
-    if text.len() != 64 {
-        return STANDARD.decode(text).ok()?.try_into().ok();
-    }
-    let digits = text.chars().map(|digit| u8::try_from(digit.to_digit(16)?).ok()).collect::<Option<Vec<u8>>>()?;
-    Vec::from_iter(digits.chunks_exact(2).map(|pair| pair[0] << 4 | pair[1])).try_into().ok()
+    let key =
+        if text.len() == 64 { HEXLOWER_PERMISSIVE.decode(text.as_bytes()).ok() } else { STANDARD.decode(text).ok() };
+    key?.try_into().ok()
 }
 
 /// Whether a path or a program may be the key itself, also with a digit too few or too many.

@@ -214,7 +214,10 @@ impl LinkActor {
         match connected {
             Ok(socket) => {
                 let (socket, certified) = match &self.shared.tls {
-                    Some(tls) => tls.connect_peer(socket),
+                    Some(tls) => {
+                        let (net, address) = (self.shared.net.clone(), self.address.clone());
+                        tls.connect_link(socket, move || net.connect(&address))
+                    }
                     None => (socket, PeerName::default()),
                 };
                 (self.socket, self.certified) = (Some(FramedSocket::new(socket)), certified);

@@ -189,6 +189,7 @@ spec:
           secret:
             secretName: {{ quote $secret }}
             items: [{key: master.key, path: master.key}]
+            defaultMode: 288 # 0440
         {{- end }}
         {{- include "kula.items" .Values.extraVolumes | indent 8 }}
   volumeClaimTemplates:

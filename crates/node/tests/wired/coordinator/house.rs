@@ -147,7 +147,7 @@ fn everybody(me: NodeId, ring: &Ring) -> (Admission, Membership) {
     let admission = Admission { ring_version: 1, members, ..Admission::default() };
     let view = |node: &RingNode| (node.id, PeerView::up(process_of(node).introduction(&admission), about()));
     let nodes = ring.nodes.iter().map(view).collect();
-    (admission, Membership { me, cut_off: false, nodes })
+    (admission, Membership { me, cut_off: false, lacks_roles_of: None, nodes })
 }
 
 impl Node {

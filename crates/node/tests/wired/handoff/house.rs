@@ -132,7 +132,7 @@ impl Node {
         );
         peers.register(Service::Replica, Subscriber::from(&service));
         base.add([spec]);
-        let membership = Membership { me: id(number), cut_off: false, nodes: BTreeMap::new() };
+        let membership = Membership { me: id(number), cut_off: false, lacks_roles_of: None, nodes: BTreeMap::new() };
         // `layers::handoff` needs the actors of ring and schema. These nodes have no ring, so every hint goes to its target.
         let parts = kula_handoff::Spawn {
             disk: base.disk.clone(),

@@ -263,7 +263,7 @@ async fn wire(disk: Arc<dyn Disk>, wiring: Wiring) -> Wired {
 
     let crdts = layers::crdt(&mut base, identity.node, coordinators.clone()).unwrap();
 
-    let hosts = HostNames { known: vec!["n1".into()], any: false };
+    let hosts = HostNames { known: vec!["n1".into()], ..HostNames::default() };
     let config = HttpConfig {
         address,
         threads: base.threads.for_requests().to_vec(),
