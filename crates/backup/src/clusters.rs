@@ -25,11 +25,6 @@ impl Tenure {
         }
         all
     }
-
-    /// Whether the two clusters ran side by side, so that neither has replaced the other.
-    pub fn overlaps(&self, other: &Tenure) -> bool {
-        self.first < other.last && other.first < self.last
-    }
 }
 
 impl Repository {

@@ -1,13 +1,9 @@
-//! The masks that a restore must add or name, so that it shows no hidden value in silence (`docs/develop/masks.md`).
+//! The masks and the audit that a restore adds, so that it shows no hidden value and records each read (`docs/develop/masks.md`).
 
-use crate::{Backup, BackupError, Repository, backup::if_readable};
-use kula_catalog::NewMask;
-use kula_schema::{IndexedColumn, Mask, Schema, Table};
-use kula_types::TableId;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use crate::{BackupError, Node, table::change_schema};
+use kula_catalog::{Command, NewMask};
+use kula_schema::{AUDIT, Audit, IndexedColumn, Mask, Schema, Table, TableChange, TableOptions};
+use std::{collections::BTreeMap, sync::Arc};
 
 /// The masks that `target` lacks for the data of `source`: those of the source, of the tables of its name that have `ended` since,
 /// and of the one that has its name now. Pure.
@@ -34,64 +30,44 @@ fn added_in(later: &Schema, table: &Table) -> BTreeMap<IndexedColumn, Mask> {
         .unwrap_or_default()
 }
 
-/// The masks that later schemas have for the tables of a source.
-struct LaterMasks<'a> {
-    source: &'a Schema,
-    columns: BTreeSet<String>,
+/// Sets the masks that `lacking` finds, and returns the names of their columns.
+pub(crate) async fn add_masks(
+    node: &Node,
+    present: &Schema,
+    source: &Table,
+    later: &[Arc<Table>],
+    target: &Table,
+) -> Result<Vec<String>, BackupError> {
+    let masks = lacking(present, source, later, target);
+    let columns = Vec::from_iter(masks.iter().map(|mask| mask.column.to_string()));
+    if !masks.is_empty() {
+        alter(node, target, TableOptions::default(), masks).await.map_err(|error| {
+            BackupError::refused(format!("{} needs masks for {}, but {error}", target.name, columns.join(", ")))
+        })?;
+    }
+    Ok(columns)
 }
 
-impl LaterMasks<'_> {
-    /// Reads, for each table, the last of these `versions` that has it and the next one, by bisection. A version is a few schemas,
-    /// oldest first, or none if it is damaged.
-    fn search<T>(
-        &mut self,
-        versions: &[T],
-        tables: Vec<TableId>,
-        read: &dyn Fn(&T) -> Result<Vec<Schema>, BackupError>,
-    ) -> Result<(), BackupError> {
-        // The newest version comes first, because it usually has all tables.
-        let mut open = vec![(versions, versions.len().saturating_sub(1), tables)];
-        while let Some((versions, at, tables)) = open.pop() {
-            let Some(version) = versions.get(at).filter(|_| !tables.is_empty()) else { continue };
-            let schemas = read(version)?;
-            schemas.iter().for_each(|schema| self.note(schema));
-            for (side, is_alive) in [(&versions[..at], false), (&versions[at + 1..], true)] {
-                let may_end_there =
-                    |id: &TableId| schemas.last().is_none_or(|it| it.current(*id).is_some() == is_alive);
-                open.push((side, side.len() / 2, tables.iter().copied().filter(may_end_there).collect()));
-            }
-        }
-        Ok(())
+/// Gives the target the highest audit that a table of the source's name is known to have had since. A copy from an older
+/// backup would otherwise show the same rows unrecorded.
+pub(crate) async fn raise_audit(
+    node: &Node,
+    present: &Schema,
+    source: &Table,
+    later: &[Arc<Table>],
+    target: &Table,
+) -> Result<(), BackupError> {
+    let present = present.resolve(source.keyspace.as_str(), source.name.as_str()).ok();
+    let level = later.iter().chain(&present).map(|it| it.options.audit()).fold(source.options.audit(), Audit::max);
+    if level <= target.options.audit() {
+        return Ok(());
     }
-
-    fn note(&mut self, later: &Schema) {
-        for table in self.source.tables() {
-            let names = added_in(later, table).into_keys().filter_map(|column| table.name_and_type(column));
-            self.columns.extend(names.map(|(name, _)| format!("{}.{}.{name}", table.keyspace, table.name)));
-        }
-    }
+    let mut options = TableOptions::default();
+    options.set_cql(AUDIT.name, &format!("'{level}'")).map_err(|it| BackupError::failed(it.to_string()))?;
+    alter(node, target, options, Vec::new()).await
 }
 
-impl Repository {
-    /// The columns, as `keyspace.table.column`, that are clear in a source and masked in the store's last version of their table.
-    pub fn masked_later(&self, source: &Backup) -> Result<BTreeSet<String>, BackupError> {
-        let (mut found, cluster) = (LaterMasks { source: &source.schema, columns: BTreeSet::new() }, source.cluster());
-        let tables = Vec::from_iter(source.schema.tables().map(|table| table.id));
-        let time = source.cut().map(|cut| cut.nothing_after).or(source.name.began());
-        let later = self.clusters()?.into_iter().filter(|(name, it)| *it == cluster && name.began() > time);
-        found.search(&Vec::from_iter(later), tables.clone(), &|(name, _)| {
-            Ok(Vec::from_iter(if_readable(Backup::salvage_for(self, name, &mut |_| false))?.map(|it| it.schema)))
-        })?;
-        let archive = self.salvaged_archive()?.of_cluster(Some(cluster));
-        let mut chunks = Vec::from_iter(archive.chunks().filter(|it| Some(it.nothing_after) > time));
-        chunks.sort_by_key(|chunk| chunk.nothing_after);
-        found.search(&chunks, tables, &|name| {
-            let marks = if_readable(self.chunk(*name))?.map(|chunk| chunk.head.marks).unwrap_or_default();
-            let numbers =
-                BTreeSet::from_iter(marks.iter().filter(|it| Some(it.nothing_after) > time).map(|it| it.catalog));
-            let read = |number| if_readable(self.catalog(name.volume, number).map(|it| it.schema)).transpose();
-            numbers.into_iter().filter_map(read).collect()
-        })?;
-        Ok(found.columns)
-    }
+async fn alter(node: &Node, table: &Table, options: TableOptions, masks: Vec<NewMask>) -> Result<(), BackupError> {
+    let (keyspace, name, change) = (table.keyspace.clone(), table.name.clone(), TableChange::Options(options));
+    change_schema(node, Command::AlterTable { keyspace, name, change, masks }).await
 }

@@ -23,7 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Removal {
-    /// These backups. Those that stay are verified, so that `Pruned::last` can warn.
+    /// These backups, unless one is the last of its cluster that can be restored. Those that stay are verified for that.
     Named(BTreeSet<BackupName>),
     /// As `Named`, without that verification.
     NamedEvenIfLast(BTreeSet<BackupName>),
@@ -46,8 +46,6 @@ pub struct Pruned {
     pub spared: Vec<BackupName>,
     /// Each keyspace's backups among `kept` that stay because too few newer ones cover it, oldest first.
     pub kept_for: BTreeMap<Name, Vec<BackupName>>,
-    /// The backups among `removed` that were the last of their cluster that could be restored.
-    pub last: Vec<BackupName>,
     /// The damage that was met on the way to that decision.
     pub findings: Vec<Finding>,
 }
@@ -156,8 +154,12 @@ impl Repository {
         let chosen = removal.choose(&concerned)?;
         let counted = removal.kept_by_own_count(&chosen, &concerned, &clusters)?;
         let mut survivors = Survivors::new(self)?;
-        let mut last = self.last_restorable(removal, &(&chosen - &counted), &clusters, &mut survivors)?;
-        let stand_ins = if matches!(removal, Removal::Keeping { .. }) { std::mem::take(&mut last) } else { Vec::new() };
+        let stand_ins = self.last_restorable(removal, &(&chosen - &counted), &clusters, &mut survivors)?;
+        if let (Removal::Named(_), Some(last)) = (removal, stand_ins.first()) {
+            return Err(BackupError::refused(format!(
+                "{last} is the last restorable backup of its cluster; --accept-loss deletes it"
+            )));
+        }
         let spared = BTreeSet::from_iter(counted.into_iter().chain(stand_ins.iter().cloned()));
         let removed = &chosen - &spared;
         if lock.is_some() {
@@ -192,7 +194,6 @@ impl Repository {
             chunks,
             chunk_bytes,
             spared: spared.into_iter().collect(),
-            last,
             findings,
             ..Pruned::default()
         };

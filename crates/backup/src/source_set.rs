@@ -27,6 +27,9 @@ pub struct SourceSet {
     /// The ways around the archive's lost chunks.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub bridges: Vec<Bridge>,
+    /// Whether a cluster gets the roles, masks and audits of this source, whatever the store shows of later times.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub old_access: bool,
 }
 
 /// Tokens of an SSTable that cannot be read.
@@ -87,6 +90,7 @@ impl Backup {
             cut: self.cut(),
             other_cuts: self.replay.iter().flat_map(|replay| &replay.other_cuts).copied().collect(),
             bridges: self.replay.iter().flat_map(|replay| &replay.bridges).copied().collect(),
+            old_access: false,
         }
     }
 

@@ -7,7 +7,7 @@ use super::{
     Context, Done,
     apply::{Applier, Share},
 };
-use crate::{Backup, BackupError, Job, Node, Repository, SourceSet, limits, merge::Merge};
+use crate::{Backup, BackupError, Job, Later, Node, Repository, SourceSet, limits, masks, merge::Merge};
 use futures::lock::Mutex;
 use kula_actor::Reply;
 use kula_catalog::{CatalogError, Command, Submit};
@@ -86,6 +86,9 @@ pub(super) fn run(
     {
         return Err(BackupError::refused("a restore needs a new cluster, and this node has data or a changed schema"));
     }
+    // Members of an earlier release would join the whole roles, so until then the command line refuses to lose a revocation.
+    let has_old_access = sources.is_some_and(|it| it.old_access) || !node.ring.load().checks_restored_rows();
+    let later = if has_old_access { Later::default() } else { repository.later(&backup)? };
     store_state(&*node.disk, job, Stage::Begun)?;
     let ring = restore_schema(context, job, &backup)?;
     void_seals(context, &backup.schema)?;
@@ -99,7 +102,14 @@ pub(super) fn run(
     let shares = Vec::from_iter(backup.schema.tables().map(|table| &**table).filter_map(share));
     let sources = (Merge::new(repository), context.sort(repository, &backup, &shares)?);
     let done = Applier::new(context, ring).restore(&backup, sources, &shares, &job.nodes(), |_, _| Ok(()))?;
-    if !waiting.until(context.roles.join(&backup.roles)) {
+    // Each node makes these changes itself, because its roles reach the others before they have finished.
+    for source in backup.schema.tables() {
+        let (present, later) = (node.schema.load(), later.tables(source));
+        let Some(target) = present.table(source.id) else { continue };
+        waiting.until(masks::add_masks(node, &present, source, &later, target))?;
+        waiting.until(masks::raise_audit(node, &present, source, &later, target))?;
+    }
+    if !waiting.until(context.roles.join(&later.roles(&backup))) {
         return Err(BackupError::failed("the roles of the backup cannot be stored"));
     }
     store_state(&*node.disk, job, if node.ring.load().forgets_history() { Stage::DoneHere } else { Stage::Done })?;

@@ -5,17 +5,55 @@ use crate::{BackupError, archive::CHUNKS, limits::STEP_BYTES};
 use bytes::Bytes;
 use kula_disk::{Access, Disk, DiskError, OsDisk};
 use kula_resources::courtesy::in_steps;
-use std::{io::ErrorKind, ops::Range, path::Path};
+use std::{
+    collections::VecDeque,
+    io::ErrorKind,
+    ops::Range,
+    path::Path,
+    sync::{Mutex, MutexGuard, PoisonError},
+};
 
 /// Directory of the objects that are being written.
 const TEMPORARY: &str = "tmp";
 
-pub struct Folder(pub Box<dyn Disk>);
+/// Objects in a page of a listing. Each costs a round trip on a shared folder, and `--store-timeout` bounds a page.
+const PAGE_OBJECTS: usize = 256;
+/// Listings whose names are kept between their pages.
+const LISTINGS_MAX: usize = 8;
+
+/// The sorted names that a listing has still to show, under the token of its next page.
+type Listing = (String, VecDeque<String>);
+
+pub struct Folder(pub Box<dyn Disk>, Mutex<VecDeque<Listing>>);
 
 impl Folder {
+    pub fn new(disk: Box<dyn Disk>) -> Folder {
+        Folder(disk, Mutex::default())
+    }
+
+    fn listings(&self) -> MutexGuard<'_, VecDeque<Listing>> {
+        self.1.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The names behind a token, which is a listing's own number and its last name. They are read again if they were not kept.
+    fn names(&self, directory: &str, token: Option<&str>) -> Result<VecDeque<String>, BackupError> {
+        let mut listings = self.listings();
+        if let Some((_, names)) =
+            listings.iter().position(|(it, _)| Some(&it[..]) == token).and_then(|at| listings.remove(at))
+        {
+            return Ok(names);
+        }
+        drop(listings);
+        let last = token.and_then(|token| token.split_once('/')).map(|(_, last)| last);
+        let mut names = found(self.0.list(directory))?.unwrap_or_default();
+        names.retain(|name| Some(&name[..]) > last);
+        names.sort_unstable();
+        Ok(names.into())
+    }
+
     pub fn open(path: &Path, creates: bool) -> Result<Folder, BackupError> {
         let disk = if creates { OsDisk::open_or_create(path) } else { OsDisk::open(path) };
-        Ok(Folder(Box::new(disk.map_err(of_disk)?)))
+        Ok(Folder::new(Box::new(disk.map_err(of_disk)?)))
     }
 
     fn read(&self, name: &str, range: &Range<u64>) -> Result<Vec<u8>, DiskError> {
@@ -69,12 +107,20 @@ impl Objects for Folder {
         written.map_err(of_disk)
     }
 
-    fn list(&self, directory: &str, _: Option<String>) -> Result<Page, BackupError> {
-        let mut page = Page::default();
-        for name in found(self.0.list(directory))?.unwrap_or_default() {
+    fn list(&self, directory: &str, from: Option<String>) -> Result<Page, BackupError> {
+        let (mut page, mut names) = (Page::default(), self.names(directory, from.as_deref())?);
+        if names.len() > PAGE_OBJECTS {
+            page.next = Some(format!("{:x}/{}", self.0.salt().map_err(of_disk)?, names[PAGE_OBJECTS - 1]));
+        }
+        for name in names.drain(..PAGE_OBJECTS.min(names.len())) {
             // The entries of `CHUNKS` are directories, which have no size.
             let size = if directory == CHUNKS { Some(0) } else { self.size(&format!("{directory}/{name}"))? };
             page.objects.extend(size.map(|bytes| Listed { name, bytes }));
+        }
+        if let Some(token) = &page.next {
+            let mut listings = self.listings();
+            listings.truncate(LISTINGS_MAX - 1);
+            listings.push_front((token.clone(), names));
         }
         Ok(page)
     }

@@ -121,8 +121,13 @@ impl Backups {
         })
     }
 
-    /// The definitions in the newest snapshots after a source, latest first. A snapshot that cannot be read is left out.
-    pub(super) async fn later_definitions(&self, Found { later, .. }: &Found) -> Vec<Arc<Table>> {
+    /// The definitions in the newest snapshots after a source, latest first, and then those in its store. A snapshot that cannot
+    /// be read is left out.
+    pub(super) async fn later_definitions(
+        &self,
+        request: &TableRequest,
+        Found { later, backup, table, .. }: &Found,
+    ) -> Result<Vec<Arc<Table>>, BackupError> {
         let mut tables = Vec::new();
         for generation in later.iter().take(limits::LATER_SNAPSHOTS_READ) {
             let Some(DroppedTable { table, .. }) = earliest(generation) else { continue };
@@ -131,7 +136,11 @@ impl Backups {
             let snapshot = unblocked(move || members.salvage(table, &holders)).await;
             tables.extend(snapshot.ok().and_then(|it| it.schema.table(table).cloned()));
         }
-        tables
+        if let Some((store, _)) = request.backup.clone() {
+            let source = backup.clone();
+            tables.extend(self.with_store(store, move |repository| repository.later(&source)).await?.tables(table));
+        }
+        Ok(tables)
     }
 
     /// As `generations`, after the snapshots that are being made.

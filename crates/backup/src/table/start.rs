@@ -14,6 +14,7 @@ use crate::{
     dropped::Serve,
     job::restore::{check_fit, fitted},
     limits::{self, MEMBER_TIMEOUT},
+    masks::{add_masks, raise_audit},
     order::{States, check_format, source_name, table_members},
 };
 use kula_access::AccessError;
@@ -22,7 +23,7 @@ use kula_clock::Clock;
 use kula_lattice::Join;
 use kula_operator::Catalog;
 use kula_placement::KeyspaceSettings;
-use kula_schema::{AUDIT, Audit, Schema, Table, TableChange, TableOptions};
+use kula_schema::{Schema, Table};
 use kula_types::{Name, NodeId};
 use kula_wire::verbs::{
     backup::{AskTableRestore, TableRestoreId, TableRestoreState},
@@ -104,11 +105,11 @@ impl Backups {
                 target = self.create_target(&found, name, &nodes).await?;
                 restore.target = target.table.id;
             }
-            let later = self.later_definitions(&found).await;
+            let later = self.later_definitions(request, &found).await?;
             if has_data {
-                added_masks = self.add_masks(&found.table, &later, &target).await?;
+                added_masks = add_masks(&self.node, &target.schema, &found.table, &later, &target.table).await?;
             }
-            self.raise_audit(&found.table, &later, &target).await?;
+            raise_audit(&self.node, &target.schema, &found.table, &later, &target.table).await?;
             record().map_err(|error| BackupError::failed(error.to_string()))?;
             reservation.iter().try_for_each(Reservation::check)?;
             if has_data {
@@ -209,42 +210,6 @@ impl Backups {
         change_schema(&self.node, Command::RecreateTable { earlier, table, name: name.clone() }).await?;
         let target = self.plan_target(found, name)?;
         self.agree(members).await.map(|()| target)
-    }
-
-    /// Masks the target's columns before any row is stored, and returns their names.
-    async fn add_masks(
-        &self,
-        source: &Table,
-        later: &[Arc<Table>],
-        Target { table, schema, .. }: &Target,
-    ) -> Result<Vec<String>, BackupError> {
-        let masks = crate::masks::lacking(schema, source, later, table);
-        let columns = Vec::from_iter(masks.iter().map(|mask| mask.column.to_string()));
-        if !masks.is_empty() {
-            let (keyspace, name, change) =
-                (table.keyspace.clone(), table.name.clone(), TableChange::Options(TableOptions::default()));
-            change_schema(&self.node, Command::AlterTable { keyspace, name, change, masks }).await.map_err(
-                |error| {
-                    BackupError::refused(format!("{} needs masks for {}, but {error}", table.name, columns.join(", ")))
-                },
-            )?;
-        }
-        Ok(columns)
-    }
-
-    /// Gives the target the highest audit that a table of the source's name is known to have had since. A copy from an older
-    /// backup would otherwise show the same rows unrecorded.
-    async fn raise_audit(&self, source: &Table, later: &[Arc<Table>], target: &Target) -> Result<(), BackupError> {
-        let present = target.schema.resolve(source.keyspace.as_str(), source.name.as_str()).ok();
-        let level = later.iter().chain(&present).map(|it| it.options.audit()).fold(source.options.audit(), Audit::max);
-        if level <= target.table.options.audit() {
-            return Ok(());
-        }
-        let mut options = TableOptions::default();
-        options.set_cql(AUDIT.name, &format!("'{level}'")).map_err(|it| BackupError::failed(it.to_string()))?;
-        let (keyspace, name, change) =
-            (target.table.keyspace.clone(), target.table.name.clone(), TableChange::Options(options));
-        change_schema(&self.node, Command::AlterTable { keyspace, name, change, masks: Vec::new() }).await.map(drop)
     }
 
     async fn admit(

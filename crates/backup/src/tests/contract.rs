@@ -66,7 +66,7 @@ fn opened(url: StoreUrl, s3: Option<S3Settings>) -> Store {
 fn a_folder_fulfils_the_contract_on_a_simulated_and_a_real_disk() {
     fulfils_the_contract(&repository(&SimDisk::new(1)).store, 40);
     let path = std::env::temp_dir().join(format!("kula-store-{}", std::process::id()));
-    fulfils_the_contract(&opened(StoreUrl::Folder(path.clone()), None), 40);
+    fulfils_the_contract(&opened(StoreUrl::Folder(path.clone()), None), 600);
     std::fs::remove_dir_all(path).unwrap();
 }
 

@@ -110,11 +110,11 @@ fn damage_to_a_sloppy_keyspace_or_an_unfinished_backup_still_needs_consent() {
 fn an_incomplete_backup_is_the_last_one_if_no_other_restores_its_strict_keyspace() {
     let fleet = fleet();
     let [_, newer] = [1, 2].map(|number| fleet.back_up(&nth(number), RACK, &["shop", "kv"]));
-    let last = || fleet.repository.dry_run(&Removal::Named([nth(1)].into())).unwrap().last;
-    assert_eq!(last(), []);
+    let remove = || fleet.repository.dry_run(&Removal::Named([nth(1)].into()));
+    assert_eq!(remove().unwrap().removed, [nth(1)]);
     let digest = &newer.sstables().next().unwrap().content.digests[0];
     fleet.repository.store.delete(&format!("data/{digest}")).unwrap();
-    assert_eq!(last(), [nth(1)]);
+    assert!(remove().unwrap_err().to_string().contains("is the last restorable backup"));
 }
 
 #[test]

@@ -101,7 +101,7 @@ fn repository(disk: &SimDisk) -> Repository {
     let patience = Patience { timeout: Duration::from_secs(60), control: TaskControl::default() };
     let location = Location::new(StoreUrl::Folder("/".into()), 60_000);
     Repository {
-        store: Store::new(Arc::new(Folder(Box::new(disk.clone()))), patience),
+        store: Store::new(Arc::new(Folder::new(Box::new(disk.clone()))), patience),
         access: StoreAccess { location, key: StoreKey(Base64(vec![1; 32])) },
         entropy: Arc::new(SeededEntropy::new(1)),
         memory: kula_resources::Memory::default(),

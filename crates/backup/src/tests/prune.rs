@@ -127,11 +127,11 @@ fn the_backups_of_another_cluster_never_push_out_those_of_a_lost_cluster() {
         assert_eq!((pruned.kept, pruned.spared), ([3, 4, 5, 7, 8].map(of_day).into(), [3, 4, 5].map(of_day).into()));
     }
     assert_whole(&repository, 5);
-    let remove =
-        |days: &[u8]| repository.prune(&Removal::Named(days.iter().copied().map(of_day).collect()), || ()).unwrap();
-    assert_eq!(remove(&[3, 4]).last, []);
-    let pruned = remove(&[5]);
-    assert_eq!((pruned.last, pruned.objects), (vec![of_day(5)], 2));
+    let remove = |days: &[u8]| repository.prune(&Removal::Named(days.iter().copied().map(of_day).collect()), || ());
+    assert_eq!(remove(&[3, 4]).unwrap().removed.len(), 2);
+    assert!(remove(&[5]).unwrap_err().to_string().contains("is the last restorable backup"));
+    assert_whole(&repository, 5);
+    assert_eq!(repository.prune(&Removal::NamedEvenIfLast([of_day(5)].into()), || ()).unwrap().objects, 2);
 }
 
 #[test]

@@ -177,12 +177,12 @@ fn a_mask_is_found_in_the_archive_however_long_ago_its_table_was_dropped() {
         world.ticks(9);
         let source = world.repository.at_time(at(world.now - 5 * SECOND), None).unwrap();
         world.ticks(before);
-        assert!(world.repository.masked_later(&source).unwrap().is_empty());
+        assert!(world.repository.later(&source).unwrap().masked_columns(&source).is_empty());
         world.schema.join(Schema::mask_columns(&table, vec![("value".parse().unwrap(), Some(mask))]).unwrap());
         world.tick();
         world.schema.join(world.schema.drop_keyspace(&table.keyspace).unwrap());
         world.ticks(after);
-        assert_eq!(Vec::from_iter(world.repository.masked_later(&source).unwrap()), ["kv.t.value"]);
+        assert_eq!(world.repository.later(&source).unwrap().masked_columns(&source), ["kv.t.value"]);
     }
 }
 
