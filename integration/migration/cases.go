@@ -22,7 +22,7 @@ func (t trial) unreadableRow() {
 	}
 	t.run(t.source, "UPDATE "+name+".a SET e = e - {"+strings.Join(elements, ", ")+"} WHERE k = 3 AND c = 4")
 	for _, command := range []string{"copy", "verify"} {
-		result := t.kula("migrate", command, "--from", t.from, "--keyspace", name, "--parallel", "1")
+		result := t.kula("migrate", command, "--from", t.from, "--keyspace", name, "--parallel", "1", "--row-ttl", "none")
 		a, b := result.ByTable[0], result.ByTable[1]
 		if result.code != 1 || !strings.Contains(result.errors, "K0923") || a.Written+a.Equal != 49 || b.Written+b.Equal != 50 || len(a.Unread) != 1 ||
 			!strings.HasSuffix(a.Unread[0].Where, "c = 4") || !strings.Contains(a.Unread[0].Why, "tombstone_failure_threshold") {
@@ -31,7 +31,7 @@ func (t trial) unreadableRow() {
 	}
 	// The delete removes the tombstones. The other row lies in a part that is done, which the next copy must not read again.
 	t.run(t.source, "DELETE FROM "+name+".a WHERE k = 3 AND c = 4", "INSERT INTO "+name+".a (k, c) VALUES (3, 4)", "INSERT INTO "+name+".a (k, c) VALUES (3, 77)")
-	if result := t.kula("migrate", "copy", "--from", t.from, "--keyspace", name, "--parallel", "1"); result.code != 0 || result.ByTable[0].Written != 50 {
+	if result := t.kula("migrate", "copy", "--from", t.from, "--keyspace", name, "--parallel", "1", "--row-ttl", "none"); result.code != 0 || result.ByTable[0].Written != 50 {
 		log.Fatalf("the second copy: %+v", result)
 	}
 	fmt.Printf("Cassandra %s: an unreadable row is named, and taken up later\n", t.release)

@@ -10,6 +10,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -102,13 +103,14 @@ func (t trial) seed(seed, shortTTL int, add func(string, int)) func() {
 	t.createKeyspace(t.source, d.keyspace)
 	t.run(t.source, "CREATE TYPE "+d.keyspace+".place (street text, zip int)")
 	var views []view
-	options := []string{"--parallel", fmt.Sprint(1 + d.IntN(4))}
+	parallel := []string{"--parallel", fmt.Sprint(1 + d.IntN(4))}
+	var stated []string
 	for number := range 4 {
 		drawn := d.table(number)
 		t.run(t.source, drawn.definition...)
 		views = append(views, view{drawn, d.keyspace, t.release >= "5"})
 		if drawn.statesTTL {
-			options = append(options, "--row-ttl", fmt.Sprint(drawn.name, "=", shortTTL))
+			stated = append(stated, "--row-ttl", fmt.Sprint(drawn.name, "=", shortTTL))
 		}
 	}
 	began := time.Now()
@@ -116,13 +118,18 @@ func (t trial) seed(seed, shortTTL int, add func(string, int)) func() {
 		t.run(t.source, it.writes...)
 	}
 
-	checked := t.kula("migrate", "check", "--from", t.from, "--keyspace", d.keyspace)
-	if checked.code != 0 {
+	checked := t.kula(append([]string{"migrate", "check", "--from", t.from, "--keyspace", d.keyspace}, stated...)...)
+	if checked.code > 1 || len(checked.Keyspaces[0].Commands) == 0 {
 		fail("check: %s", checked.errors)
 	}
-	copied := t.kula(append(strings.Fields(checked.Keyspaces[0].Commands[0])[1:], options...)...)
+	options := append(strings.Fields(strings.NewReplacer("'", "", "=TTL", "=cells").Replace(checked.Keyspaces[0].Commands[0]))[1:], parallel...)
+	if checked.code != 0 && t.kula(append([]string{"migrate", "copy", "--restart", "--from", t.from, "--keyspace", d.keyspace}, stated...)...).code != 1 {
+		fail("a copy takes a TTL that nobody has stated")
+	}
+	copied := t.kula(append(options, "--restart")...)
 	copyEnded := time.Now()
-	verified := t.kula(append([]string{"migrate", "verify", "--from", t.from, "--keyspace", d.keyspace}, options...)...)
+	options[slices.Index(options, "copy")] = "verify"
+	verified := t.kula(options...)
 	before, found := map[string]snapshot{}, map[string]map[string]string{}
 	for _, it := range views {
 		before[it.name] = it.read(t.source, true)

@@ -34,9 +34,9 @@ impl Migration<'_> {
             let copied = self.copy_part(&run, part, target).await;
             let grace = run.checkpoint.borrow().graces.get(&table.name).copied();
             let is_last = part.is_static == table.shape.has_statics();
-            if let Some(grace) =
-                grace.filter(|_| is_last && matches!(copied, Ok(()) | Err(MigrateError::Refused { .. })))
-            {
+            if let Some(grace) = grace.filter(|_| {
+                is_last && matches!(copied, Ok(()) | Err(MigrateError::Refused { .. } | MigrateError::Undecided { .. }))
+            }) {
                 self.set_grace(table, grace).await?;
                 run.checkpoint.borrow_mut().graces.remove(&table.name);
             }
@@ -127,6 +127,7 @@ impl TableCopy<'_> {
     }
 
     async fn write(&self, page: Page, account: &mut Account<'_>) -> Result<(), MigrateError> {
+        self.part.table.check_ttls(&page)?;
         account.read(&page)?;
         let (target, shape) = (self.run.migration.target, self.writer.shape());
         let options = target.options();

@@ -7,6 +7,9 @@ pub enum MigrateError {
     GaveUp { cluster: String, why: String },
     #[error("{cluster} refuses: {why}")]
     Refused { cluster: String, why: String },
+    /// Only the user can decide how a table or a role is to be copied. It ends no other table.
+    #[error("{why}")]
+    Undecided { why: String },
     /// The two clusters do not fit together.
     #[error("{why}")]
     Unfit { why: String },

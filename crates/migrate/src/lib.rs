@@ -23,7 +23,7 @@ pub use cluster::{Cluster, Contact};
 pub use counts::{Cause, Counts};
 pub use error::MigrateError;
 pub use outcome::{Outcome, TableOutcome};
-pub use roles::{Roles, RolesOutcome};
+pub use roles::{RoleChoice, Roles, RolesOutcome};
 pub use run::{Migration, Observer, Progress, StatedTtl};
 pub use scan::Unread;
 pub use schema::{Choice, Finding, KeyspaceReport, Severity, check, check_choice};

@@ -71,3 +71,7 @@ pub const TTL_MAX: u32 = 630_720_000;
 
 /// `gc_grace_seconds` of a table while it is copied. The odd second tells it from a user's ten days.
 pub const GRACE_DURING_COPY: u64 = 864_001;
+
+/// Parts of the ring in which `check` seeks hidden TTLs, and the rows that it reads of each.
+pub const SAMPLED_RANGES: u32 = 8;
+pub const SAMPLED_ROWS: u64 = 2_500;

@@ -47,8 +47,8 @@ pub struct Migration<'a> {
     pub observer: &'a dyn Observer,
 }
 
-/// A TTL that takes the place of a guess.
-#[derive(Clone, Debug)]
+/// A TTL that CQL hides, as the user states it.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct StatedTtl {
     /// The table; None for all that have no statement of their own.
     pub table: Option<String>,
@@ -161,7 +161,7 @@ impl<'a> Run<'a> {
             for part in &self.parts {
                 self.current.replace(part.name.clone());
                 match work(part).await {
-                    Err(error @ MigrateError::Refused { .. }) => {
+                    Err(error @ (MigrateError::Refused { .. } | MigrateError::Undecided { .. })) => {
                         self.failures.borrow_mut().insert(part.name.clone(), error.to_string());
                     }
                     ended => ended?,

@@ -146,6 +146,7 @@ impl TableCheck<'_> {
             let side = usize::from((reached[1], unmatched[1].bytes) < (reached[0], unmatched[0].bytes));
             let page = scans[side].next().await?.unwrap_or_default();
             if side == 0 {
+                self.table.check_ttls(&page)?;
                 account.read(&page)?;
                 self.run.pace(range, scans[0].position, page.received).await;
             } else {
@@ -185,9 +186,10 @@ impl TableCheck<'_> {
     fn verdict(&self, source: Option<&Row>, target: Option<&Row>) -> Verdict {
         let (shape, now) = (&self.table.shape, wall_micros());
         let likeness = match source.zip(target).and_then(|(source, target)| source.unexpiring_in(shape, target, now)) {
-            Some(column) => Likeness::Differs(format!(
-                "{column}: no TTL in the target, although the row's other cells expire; --collection-ttl none accepts that"
-            )),
+            Some(column) => Likeness::Differs(format!("{column}: no TTL in the target, unlike the stated one")),
+            None if source.zip(target).is_some_and(|(source, target)| source.has_other_life_in(shape, target, now)) => {
+                Likeness::Differs("the row itself expires in only one cluster".into())
+            }
             None => compare(shape, source, target),
         };
         match (likeness, source) {

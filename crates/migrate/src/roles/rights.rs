@@ -6,6 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) struct Rights<'a>(BTreeMap<&'a str, Role<'a>>);
 
+pub(super) enum Excess<'a> {
+    Superuser,
+    Membership(&'a str),
+    /// A resource and a permission.
+    Grant(&'a str, &'a str),
+}
+
 struct Role<'a> {
     is_superuser: bool,
     member_of: Vec<&'a str>,
@@ -37,9 +44,30 @@ impl<'a> Rights<'a> {
         self.granted(role).iter().any(|role| role.is_superuser)
     }
 
-    /// Whether the role has a grant or the status of a superuser here, and not in the other cluster.
-    pub fn exceeds(&self, other: &Rights<'a>, role: &str) -> bool {
-        !other.is_superuser(role) && (self.is_superuser(role) || !self.grants(role).is_subset(&other.grants(role)))
+    /// The rights that the role itself has here, and not in the other cluster. `is_open` says that
+    /// roles need no grants there.
+    pub fn excess(&self, other: &Rights<'a>, role: &str, is_open: bool) -> Vec<Excess<'a>> {
+        let Some(own) = self.0.get(role).filter(|_| !other.is_superuser(role)) else { return Vec::new() };
+        let (held, parents) = (other.grants(role), other.0.get(role).map(|it| &it.member_of[..]).unwrap_or_default());
+        let grants =
+            own.grants.iter().filter(|grant| !(held.contains(*grant) || (is_open && grant.0.starts_with("data"))));
+        let memberships =
+            own.member_of.iter().filter(|parent| !parents.contains(parent)).map(|it| Excess::Membership(it));
+        let status = own.is_superuser.then_some(Excess::Superuser);
+        status
+            .into_iter()
+            .chain(memberships)
+            .chain(grants.map(|(on, permission)| Excess::Grant(on, permission)))
+            .collect()
+    }
+
+    /// The direct members of the role.
+    pub fn members(&self, role: &str) -> impl Iterator<Item = &'a str> {
+        self.0.iter().filter(move |(_, it)| it.member_of.contains(&role)).map(|(name, _)| *name)
+    }
+
+    pub fn has_access_to_data(&self, role: &str) -> bool {
+        self.is_superuser(role) || self.grants(role).iter().any(|(on, _)| on.starts_with("data"))
     }
 
     fn grants(&self, role: &str) -> BTreeSet<(&'a str, &'a str)> {

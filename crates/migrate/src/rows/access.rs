@@ -1,7 +1,7 @@
 //! The prepared statements of one table in one cluster. Each call is one attempt, which the caller may repeat.
 
 use super::{
-    Cell, Key, Row, Shape, Stamp,
+    Cell, Key, Marker, Row, Shape, Stamp,
     row::stamp_of,
     shape::Form,
     writes::{Mode, Write, plan},
@@ -16,11 +16,13 @@ use kula_cql_protocol::{
 use kula_values::{Quoted, Type, ValueError};
 use std::collections::BTreeMap;
 
+const MARKER: &str = "row_writetime(), row_ttl()";
+
 pub struct Reader {
     pub shape: Shape,
     /// For each column, whether the cluster shows the timestamps and TTLs of its cells.
     pub(crate) shows_times: Vec<bool>,
-    /// The selectors of the stamp of `Shape::empty_column`; None if the cluster does not show that column.
+    /// The selectors of the row's marker, or else of the stamp of `Shape::empty_column`; None if the cluster shows neither.
     own_stamp: Option<String>,
     /// The reads of one row, and of the static columns of one partition.
     get: [Statement; 2],
@@ -57,11 +59,13 @@ impl Reader {
                 },
             });
         }
-        let mut own_stamp = shape.empty_column.as_deref().map(Quoted).map(|it| format!("writetime({it}), ttl({it})"));
-        if let Some(selectors) = &own_stamp {
+        let of_marker = (!shape.lacks_markers && !shape.has_counters()).then(|| MARKER.to_owned());
+        let of_empty = shape.empty_column.as_deref().map(Quoted).map(|it| format!("writetime({it}), ttl({it})"));
+        let mut own_stamp = None;
+        for selectors in of_empty.into_iter().chain(of_marker) {
             match client.prepare(&format!("SELECT {selectors} FROM {}", shape.table)).await {
-                Err(error) if error.kind() == Some(&ErrorKind::Invalid) => own_stamp = None,
-                probe => drop(probe?),
+                Err(error) if error.kind() == Some(&ErrorKind::Invalid) => {}
+                probe => own_stamp = probe.map(|_| Some(selectors))?,
             }
         }
         // The token stands for the key, which the caller has, so that a row without cells is answered too.
@@ -76,7 +80,13 @@ impl Reader {
 
     /// The list of a `SELECT` whose rows `cells` reads.
     pub fn selectors(&self) -> String {
-        self.shape.selectors(&self.shows_times)
+        Vec::from_iter([self.shape.selectors(&self.shows_times)].into_iter().chain(self.own_stamp.clone())).join(", ")
+    }
+
+    /// The marker at the end of the values of `selectors`, or of those of a row's `cell_selectors`.
+    pub fn marker(&self, values: &[Option<&[u8]>], asked: i64) -> Marker {
+        let own = values.last_chunk().filter(|_| self.own_stamp.as_deref() == Some(MARKER));
+        own.map_or(Marker::Hidden, |[timestamp, ttl]| Marker::of(stamp_of(*timestamp, *ttl, asked)))
     }
 
     /// The cells of each column in the values of `selectors`. `asked` is the time at which the request was sent.
@@ -103,8 +113,11 @@ impl Reader {
     pub(crate) fn row(&self, key: Key, values: &[Option<&[u8]>], asked: i64) -> Result<Row, ValueError> {
         let is_static = key.len() < self.shape.key.len();
         let cells = self.shape.decode(&self.shows_times, |column| column.is_static == is_static, values, asked)?;
-        let own = values.last_chunk().filter(|_| self.own_stamp.is_some() && !is_static);
-        Ok(Row { key, cells, own_stamp: own.and_then(|[timestamp, ttl]| stamp_of(*timestamp, *ttl, asked)) })
+        let shown_marker = if is_static { Marker::Hidden } else { self.marker(values, asked) };
+        let own =
+            values.last_chunk().filter(|_| self.own_stamp.is_some() && !is_static && shown_marker == Marker::Hidden);
+        let own_stamp = own.and_then(|[timestamp, ttl]| stamp_of(*timestamp, *ttl, asked));
+        Ok(Row { key, cells, own_stamp, shown_marker })
     }
 
     /// Whether a row has cells whose stamps this cluster does not show.
@@ -163,6 +176,27 @@ impl Writer {
     /// As `write`, but a counter that `row` lacks keeps its value.
     pub async fn update(&self, client: &Client, row: &Row, options: &Options) -> Result<(), ClientError> {
         self.write_as(client, row, Mode::Update, options).await
+    }
+
+    /// Sets these of `Shape::columns` to null. `key` has nulls for a partition without rows.
+    pub async fn clear(
+        &self,
+        client: &Client,
+        key: &[Option<&[u8]>],
+        columns: &[usize],
+        timestamp: i64,
+        options: &Options,
+    ) -> Result<(), ClientError> {
+        let (shape, key) = (self.shape(), Vec::from_iter(key.iter().map_while(|value| value.map(<[u8]>::to_vec))));
+        for (is_static, key_columns) in [(true, shape.partition_columns), (false, shape.key.len())] {
+            let cleared = columns.iter().filter(|at| shape.columns[**at].is_static == is_static);
+            let values = BTreeMap::from_iter(cleared.map(|at| ((*at, 0), None)));
+            if let Some(key) = key.get(..key_columns).filter(|_| !values.is_empty()) {
+                let stamp = Stamp { timestamp, expires: None };
+                self.send(client, key, &[Write { form: Form::Set, stamp, values }], options).await?;
+            }
+        }
+        Ok(())
     }
 
     pub(crate) async fn write_as(

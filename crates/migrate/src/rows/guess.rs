@@ -1,23 +1,26 @@
 //! The stamps that CQL does not show: those of a row itself, and before Cassandra 5.0 those of collections. Pure.
 //!
-//! `INSERT .. USING TTL` gives one TTL to the row and all its cells, and most data with a TTL is written so. The cells that
-//! show their stamps therefore speak for those that do not.
+//! The cells that show their stamps speak for the timestamps of those that do not. A hidden TTL that decides how long data
+//! lives must be stated.
 
-use super::{Cell, Row, Shape, Stamp};
+use super::{Cell, Marker, Row, Shape, Stamp};
 use crate::limits::EXPIRY_TOLERANCE_MICROS;
 use serde::{Deserialize, Serialize};
 
 /// The timestamp of data for which CQL shows none. Every write or delete of an application wins over it.
 const UNKNOWN_TIMESTAMP: i64 = 1;
 
-/// The TTLs in seconds that the user has stated for a table, in place of the guesses. 0 is no TTL, as in CQL.
+/// The stated TTL of data that was written with the other cells of its row, or with the table's default TTL if it has none.
+pub const TTL_OF_CELLS: u32 = u32::MAX;
+
+/// The TTLs that the user has stated for a table, where CQL hides them: seconds, or `TTL_OF_CELLS`. 0 is no TTL, as in CQL.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StatedTtls {
     pub row: Option<u32>,
     pub collections: Option<u32>,
 }
 
-/// The kind of a row whose life CQL does not fully show, with the choice that a copy makes. A row has the first that applies.
+/// The kind of a row whose life CQL does not fully show, with the effect of the stated TTL. A row has the first that applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
@@ -35,6 +38,10 @@ pub enum Guess {
     HiddenInTarget,
 }
 
+fn seconds(stated: Option<u32>) -> Option<u32> {
+    stated.filter(|ttl| *ttl != TTL_OF_CELLS)
+}
+
 fn expiry(ttl: u32, from: i64) -> Option<i64> {
     (ttl > 0).then(|| from.saturating_add(i64::from(ttl) * 1_000_000))
 }
@@ -42,8 +49,11 @@ fn expiry(ttl: u32, from: i64) -> Option<i64> {
 impl Row {
     /// The stamp of the row's own existence. The oldest cell most likely came with the `INSERT`.
     pub(super) fn marker(&self, shape: &Shape, now: i64) -> Stamp {
+        if let Marker::At(shown) = self.shown_marker {
+            return shown;
+        }
         let has_cells = self.cells.iter().any(|cells| !cells.is_empty());
-        match (self.stamps().min(), shape.ttls.row) {
+        match (self.stamps().min(), seconds(shape.ttls.row)) {
             (Some(oldest), None) => oldest,
             (Some(oldest), Some(ttl)) => {
                 let stated = expiry(ttl, oldest.timestamp.min(now));
@@ -61,10 +71,10 @@ impl Row {
     /// The stamp for cells that show none. They expire with the last of the others, and stay if one of those does.
     pub(super) fn guess(&self, shape: &Shape, now: i64) -> Stamp {
         let oldest = self.stamps().min();
-        let expires = match (shape.ttls.collections, oldest) {
+        let expires = match (seconds(shape.ttls.collections), oldest) {
             (Some(ttl), _) => expiry(ttl, now),
             (None, Some(_)) => self.stamps().try_fold(i64::MIN, |last, stamp| Some(last.max(stamp.expires?))),
-            (None, None) => expiry(shape.ttls.row.unwrap_or(shape.default_ttl), now),
+            (None, None) => expiry(seconds(shape.ttls.row).unwrap_or(shape.default_ttl), now),
         };
         Stamp { timestamp: oldest.map_or(UNKNOWN_TIMESTAMP, |oldest| oldest.timestamp), expires }
     }
@@ -76,7 +86,7 @@ impl Row {
             None
         } else if self.cells.iter().flatten().any(|cell| cell.stamp.is_none()) {
             choice(self.guess(shape, now), Guess::CollectionsExpire, Guess::CollectionsStay)
-        } else if !self.has_marker(shape) || self.stamps().any(|stamp| stamp.expires.is_none()) {
+        } else if !self.may_outlive_cells(shape) {
             None
         } else if self.stamps().next().is_none() {
             choice(self.marker(shape, now), Guess::KeyOnlyExpires, Guess::KeyOnlyStays)
@@ -85,7 +95,31 @@ impl Row {
         }
     }
 
-    /// A collection that a copy has written to the target without the expiry which it is guessed to have, as 0.2.0 did.
+    /// Whether the row's own TTL is hidden, and no cell shows that the row stays anyway.
+    fn may_outlive_cells(&self, shape: &Shape) -> bool {
+        let is_hidden = self.shown_marker == Marker::Hidden && self.own_stamp.is_none();
+        is_hidden && self.has_marker(shape) && self.stamps().all(|stamp| stamp.expires.is_some())
+    }
+
+    /// The options for the TTLs that this row needs and the user has not stated.
+    pub(crate) fn unstated(&self, shape: &Shape) -> impl Iterator<Item = &'static str> + use<> {
+        let StatedTtls { row, collections } = shape.ttls;
+        let hides = !shape.has_counters() && self.cells.iter().flatten().any(|cell| cell.stamp.is_none());
+        let lacks_collections = hides && collections.or(row.filter(|_| self.stamps().next().is_none())).is_none();
+        let lacks_row = row.is_none() && self.may_outlive_cells(shape) && !(hides && collections == Some(0));
+        [lacks_row.then_some("--row-ttl"), lacks_collections.then_some("--collection-ttl")].into_iter().flatten()
+    }
+
+    /// Whether the row ends by itself in one cluster and stays in the other, as far as the target shows that.
+    pub(crate) fn has_other_life_in(&self, shape: &Shape, target: &Row, now: i64) -> bool {
+        let Marker::At(theirs) = target.shown_marker else { return false };
+        let has_lasting_cell = target.stamps().any(|stamp| stamp.expires.is_none());
+        !has_lasting_cell
+            && self.has_marker(shape)
+            && self.marker(shape, now).expires.is_some() != theirs.expires.is_some()
+    }
+
+    /// A collection that the target has without the expiry which it is stated to have.
     pub(crate) fn unexpiring_in<'a>(&self, shape: &'a Shape, target: &Row, now: i64) -> Option<&'a str> {
         let guess =
             Some(self.guess(shape, now)).filter(|guess| guess.expires.is_some() && self.stamps().next().is_some())?;
@@ -98,7 +132,7 @@ impl Row {
 
     /// Whether the row exists by itself, and not only through its cells.
     pub(super) fn has_marker(&self, shape: &Shape) -> bool {
-        !self.is_static(shape) && !shape.has_counters() && !shape.lacks_markers
+        !self.is_static(shape) && !shape.has_counters() && !shape.lacks_markers && self.shown_marker != Marker::Absent
     }
 
     /// Whether nothing of the row is left to write.

@@ -11,8 +11,8 @@ mod writes;
 
 pub use access::{Reader, Writer, wall_micros};
 pub(crate) use compare::{Likeness, compare};
-pub use guess::{Guess, StatedTtls};
-pub use row::{Cell, Row, Stamp, cells_of, value_of};
+pub use guess::{Guess, StatedTtls, TTL_OF_CELLS};
+pub use row::{Cell, Marker, Row, Stamp, cells_of, value_of};
 pub(crate) use row::{Key, literal};
 pub use shape::{Column, Shape};
 pub(crate) use writes::Mode;

@@ -15,6 +15,21 @@ pub struct Stamp {
     pub expires: Option<i64>,
 }
 
+/// The stamp with which an `INSERT` has made a row exist by itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Marker {
+    /// Only Kula shows markers.
+    Hidden,
+    Absent,
+    At(Stamp),
+}
+
+impl Marker {
+    pub fn of(shown: Option<Stamp>) -> Marker {
+        shown.map_or(Marker::Absent, Marker::At)
+    }
+}
+
 /// A whole value, an element of a collection, or a field.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cell {
@@ -36,6 +51,7 @@ pub struct Row {
     pub cells: Vec<Vec<Cell>>,
     /// The stamp of `Shape::empty_column`, which stands for the row itself.
     pub(crate) own_stamp: Option<Stamp>,
+    pub(crate) shown_marker: Marker,
 }
 
 /// The cells of a column's value, without stamps.
@@ -81,14 +97,24 @@ pub fn value_of(ty: &Type, cells: &[Cell]) -> Option<Vec<u8>> {
 impl Row {
     /// The static columns, if any has a value, and the row, unless the partition has none. `key` has a null for a
     /// partition without rows.
-    pub fn split(shape: &Shape, key: &[Option<&[u8]>], mut cells: Vec<Vec<Cell>>) -> [Option<Row>; 2] {
+    pub fn split(
+        shape: &Shape,
+        key: &[Option<&[u8]>],
+        mut cells: Vec<Vec<Cell>>,
+        shown_marker: Marker,
+    ) -> [Option<Row>; 2] {
         let key: Vec<Vec<u8>> = key.iter().map_while(|value| value.map(<[u8]>::to_vec)).collect();
         let statics = shape.columns_of(true).any(|(at, _)| !cells[at].is_empty()).then(|| {
             let mut statics = vec![Vec::new(); cells.len()];
             shape.columns_of(true).for_each(|(at, _)| std::mem::swap(&mut statics[at], &mut cells[at]));
-            Row { key: key.iter().take(shape.partition_columns).cloned().collect(), cells: statics, own_stamp: None }
+            Row {
+                key: key.iter().take(shape.partition_columns).cloned().collect(),
+                cells: statics,
+                own_stamp: None,
+                shown_marker: Marker::Hidden,
+            }
         });
-        [statics, (key.len() == shape.key.len()).then_some(Row { key, cells, own_stamp: None })]
+        [statics, (key.len() == shape.key.len()).then_some(Row { key, cells, own_stamp: None, shown_marker })]
     }
 
     pub(crate) fn is_static(&self, shape: &Shape) -> bool {

@@ -25,7 +25,12 @@ fn row(cells: &[(i64, i64)]) -> Row {
         value: value.to_be_bytes().into(),
         stamp: (timestamp != HIDDEN).then_some(Stamp { timestamp, expires: None }),
     };
-    Row { key: vec![vec![0; 4]], cells: vec![cells.iter().map(cell).collect()], own_stamp: None }
+    Row {
+        key: vec![vec![0; 4]],
+        cells: vec![cells.iter().map(cell).collect()],
+        own_stamp: None,
+        shown_marker: Marker::Hidden,
+    }
 }
 
 fn writes(ty: &str, source: &[(i64, i64)], target: &[(i64, i64)], mode: Mode) -> String {
@@ -116,6 +121,34 @@ fn hidden_ttls_follow_the_cells_that_show_theirs_unless_the_user_states_them() {
     assert_eq!(lives(&[20], false, 0, [Some(26), None]), (20, 0, Some(RowExpires)), "the TTL of its cells");
     assert_eq!(lives(&[20], false, 0, [Some(60), None]), (55, 0, Some(RowExpires)), "counted from its write");
     assert_eq!(lives(&[20, 0], false, 0, none).2, None);
+}
+
+#[test]
+fn a_hidden_ttl_that_decides_a_life_must_be_stated() {
+    let needs = |cell: Option<i64>, has_collection: bool, [row, collections]: [Option<u32>; 2], shown_marker| {
+        let shape = Shape { ttls: StatedTtls { row, collections }, ..shape("set<bigint>") };
+        let mut source = Row { shown_marker, ..self::row(if has_collection { &[(1, HIDDEN)] } else { &[] }) };
+        let stamp = |ttl: i64| Some(Stamp { timestamp: 0, expires: (ttl > 0).then_some(ttl * 1_000_000) });
+        source
+            .cells
+            .extend(cell.map(|ttl| vec![Cell { stamp: stamp(ttl), ..self::row(&[(1, 0)]).cells[0][0].clone() }]));
+        Vec::from_iter(source.unstated(&shape))
+    };
+    let (none, hidden) = ([None, None], Marker::Hidden);
+    assert_eq!(needs(None, false, none, hidden), ["--row-ttl"], "only a key");
+    assert_eq!(needs(Some(40), false, none, hidden), ["--row-ttl"], "the row may outlive its cells");
+    assert_eq!(needs(Some(40), true, none, hidden), ["--row-ttl", "--collection-ttl"]);
+    assert_eq!(needs(Some(0), true, none, hidden), ["--collection-ttl"]);
+    assert_eq!(needs(Some(40), true, [None, Some(9)], hidden), ["--row-ttl"]);
+    for (cell, has_collection, stated, marker) in [
+        (Some(0), false, none, hidden),
+        (Some(40), true, [Some(TTL_OF_CELLS); 2], hidden),
+        (Some(40), true, [None, Some(0)], hidden),
+        (None, true, [Some(9), None], hidden),
+        (Some(40), false, none, Marker::Absent),
+    ] {
+        assert!(needs(cell, has_collection, stated, marker).is_empty());
+    }
 }
 
 #[test]

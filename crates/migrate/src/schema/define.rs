@@ -7,7 +7,7 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The options that change what a table holds, and those that only tune its files.
-const OPTIONS: [&str; 4] = ["comment", "default_time_to_live", "gc_grace_seconds", "read_repair"];
+const OPTIONS: [&str; 5] = ["cdc", "comment", "default_time_to_live", "gc_grace_seconds", "read_repair"];
 const STORAGE_OPTIONS: [&str; 3] = ["compaction", "compression", "allow_auto_snapshot"];
 
 impl Keyspace {
@@ -177,6 +177,7 @@ impl Table {
             (!clustering.is_empty()).then(|| format!("CLUSTERING ORDER BY ({})", Vec::from_iter(orders).join(", ")));
         // A counter table of Kula 0.5 may show a TTL that it never had.
         let options = options.iter().filter(|option| **option != "default_time_to_live" || !shape.has_counters());
+        let options = options.filter(|option| **option != "cdc" || self.options["cdc"] == true);
         let given = options.filter_map(|option| Some(format!("{option} = {}", literal_of(self.options.get(option)?))));
         let compact = is_compact.then(|| "COMPACT STORAGE".to_owned());
         let with = Vec::from_iter(compact.into_iter().chain(order).chain(given)).join(" AND ");

@@ -1,4 +1,4 @@
-//! `kula migrate check`: what would stop a copy of a keyspace, and what it would leave out, change or guess. It only reads.
+//! `kula migrate check`: what would stop a copy of a keyspace, and what it would leave out, change or approximate. It only reads.
 
 use super::{
     Choice, Keyspace, Table, existing, is_system,
@@ -6,13 +6,15 @@ use super::{
     text,
 };
 use crate::{
-    Cluster, MigrateError,
+    Cluster, MigrateError, Roles,
+    limits::{PAGE_ROWS_MAX, SAMPLED_RANGES, SAMPLED_ROWS},
+    ranges::Range,
     rows::{Column, Reader},
     scan::Source,
 };
 use kula_values::Type;
 use serde::Serialize;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -25,7 +27,7 @@ pub enum Severity {
     NeedsPause,
     /// Kula behaves differently.
     Differs,
-    /// CQL does not show it, so the copy guesses.
+    /// CQL does not show it, and no option can say it.
     Approximated,
 }
 
@@ -43,6 +45,8 @@ pub struct KeyspaceReport {
     pub findings: Vec<Finding>,
     /// The options with which a copy takes all that it can; None if it can take no table.
     pub copy_with: Option<Choice>,
+    /// The further options that this copy needs, each with its table. Only the user knows their TTLs.
+    pub unstated_ttls: Vec<(&'static str, String)>,
     /// Whether the keyspace must be created in the target before that copy.
     pub needs_keyspace: bool,
 }
@@ -67,14 +71,20 @@ pub async fn check_choice(
 ) -> Result<Vec<KeyspaceReport>, MigrateError> {
     let all = source.rows("SELECT keyspace_name FROM system_schema.keyspaces").await?;
     let of_users = all.iter().map(|row| text(row, "keyspace_name")).filter(|name| !is_system(name));
+    // A role that may not read the roles cannot copy them either.
+    let open_access = Roles::read(source).await.ok().and_then(|roles| roles.open_access());
     let mut reports = Vec::new();
     for name in keyspace.map_or_else(|| Vec::from_iter(of_users), |name| vec![name]) {
         let mut keyspace = existing(source, name).await?;
         let (mut obstacles, mut findings) = (keyspace.choose(choice), keyspace.findings(source));
         obstacles.extend(keyspace.masks_in_force(source).await);
+        findings.extend(open_access.iter().map(|what| (Severity::Differs, what.clone())));
         for table in &keyspace.tables {
             match table.try_read(source).await {
-                Ok(reader) => findings.extend(table.findings(&reader.shows_times)),
+                Ok((reader, unstated)) => {
+                    findings.extend(table.findings(&reader));
+                    obstacles.extend(unstated.into_iter().map(|option| table.of_ttl(option)));
+                }
                 Err(error @ MigrateError::Refused { .. }) => {
                     obstacles.push(Obstacle::of_table(&table.name, &error.to_string()));
                 }
@@ -87,11 +97,16 @@ pub async fn check_choice(
         }
         findings.extend(obstacles.iter().map(|obstacle| (Severity::Refused, obstacle.why.clone())));
         findings.sort();
+        let unstated = |obstacle: &Obstacle| match &obstacle.way_round {
+            WayRound::Ttl(option, table) => Some((*option, table.clone())),
+            _ => None,
+        };
         reports.push(KeyspaceReport {
             keyspace: name.into(),
             table_bytes: keyspace.tables.iter().map(|table| (table.name.clone(), table.bytes)).collect(),
             findings: findings.into_iter().map(|(severity, what)| Finding { severity, what }).collect(),
             copy_with: keyspace.choice_round(&obstacles, choice),
+            unstated_ttls: obstacles.iter().filter_map(unstated).collect(),
             needs_keyspace: obstacles.iter().any(|obstacle| obstacle.way_round == WayRound::CreateKeyspace),
         });
     }
@@ -108,7 +123,8 @@ impl Keyspace {
             tables.retain(|name| !takes(WayRound::Without(name.clone())));
             tables.first()?;
         }
-        (!takes(WayRound::None)).then(|| Choice { tables, is_unmasked: given.is_unmasked || takes(WayRound::Unmasked) })
+        let choice = Choice { tables, is_unmasked: given.is_unmasked || takes(WayRound::Unmasked), ..given.clone() };
+        (!takes(WayRound::None)).then_some(choice)
     }
 
     fn findings(&self, source: &Cluster) -> Vec<(Severity, String)> {
@@ -124,7 +140,8 @@ impl Keyspace {
             ));
         }
         let hidden = [
-            "CQL hides a row's own TTL: a row whose cells all have a TTL expires with them, and a row with only a key gets the table's default TTL; --row-ttl states another",
+            "Cassandra does not show whether a row was inserted or only updated; the copy inserts it, so it stays when its last column is set to null",
+            "one stated TTL holds for all rows of a table whose TTL is hidden, or `cells`, that of each row's own cells",
             "tombstones and the ids of list elements are not copied",
         ];
         findings.extend(hidden.map(|what| (Severity::Approximated, what.to_owned())));
@@ -133,16 +150,35 @@ impl Keyspace {
 }
 
 impl Table {
-    /// The table's reader, after a read that shows whether the role may use it.
-    async fn try_read(&self, source: &Cluster) -> Result<Reader, MigrateError> {
+    /// The table's reader, and the unstated TTLs in a sample of its rows. That also shows whether the role may read it.
+    async fn try_read(&self, source: &Cluster) -> Result<(Reader, BTreeSet<&'static str>), MigrateError> {
         let reader = source.run(async |client| Reader::prepare(client, self.shape.clone()).await).await?;
+        let mut found = BTreeSet::new();
         for part in self.parts() {
-            Source::new(source, &reader, &part, 1).probe().await?;
+            let rows = Source::new(source, &reader, &part, PAGE_ROWS_MAX);
+            rows.probe().await?;
+            for index in 0..SAMPLED_RANGES {
+                let (mut scan, mut read) = (rows.scan(Range { index, count: SAMPLED_RANGES }, None), 0);
+                while read < SAMPLED_ROWS
+                    && let Some(page) = scan.next().await?
+                {
+                    read += page.received.max(1);
+                    found.extend(page.rows.iter().flat_map(|(_, row)| row.unstated(&self.shape)));
+                }
+            }
         }
-        Ok(reader)
+        Ok((reader, found))
     }
 
-    fn findings(&self, shows_times: &[bool]) -> Vec<(Severity, String)> {
+    fn of_ttl(&self, option: &'static str) -> Obstacle {
+        let why = format!(
+            "table {} has rows with a TTL that CQL hides, and needs {option}; for TTL put in the one with which the application inserts them, none, or cells if each row has that of its cells",
+            self.name
+        );
+        Obstacle { why, way_round: WayRound::Ttl(option, self.name.clone()) }
+    }
+
+    fn findings(&self, Reader { shows_times, .. }: &Reader) -> Vec<(Severity, String)> {
         let (shape, mut findings) = (&self.shape, Vec::new());
         let mut about = |severity, columns: Vec<&Column>, what: &str| {
             let names = Vec::from_iter(columns.iter().map(|column| column.name.as_str())).join(", ");
@@ -158,14 +194,8 @@ impl Table {
         );
         let hidden =
             shape.columns.iter().zip(shows_times).filter(|(column, shows)| !**shows && !column.ty.is_counter());
-        let guessed = "the source shows no timestamps and TTLs, so these take the row's oldest timestamp, and expire with the last of its other cells; --collection-ttl states another TTL";
+        let guessed = "the source shows no timestamps and TTLs, so these take the row's oldest timestamp, and the TTL of --collection-ttl";
         about(Severity::Approximated, hidden.map(|(column, _)| column).collect(), guessed);
-        let only_key = shape.key.iter().filter(|_| shape.columns.iter().all(|column| column.is_static));
-        about(
-            Severity::Approximated,
-            only_key.collect(),
-            "all columns are in the key, so CQL shows no TTL of any row; --row-ttl states one",
-        );
         if self.is_compact && shape.key.len() > shape.partition_columns + 1 {
             let what = "it has COMPACT STORAGE, and an INSERT needs the whole key in Kula";
             findings.push((Severity::Differs, format!("table {}: {what}", self.name)));

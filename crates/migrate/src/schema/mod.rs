@@ -9,8 +9,9 @@ pub use obstacles::Choice;
 
 use crate::{
     Cluster, MigrateError, Migration, StatedTtl,
-    limits::COLUMNS_MAX,
-    rows::{Column, Shape, StatedTtls},
+    limits::{COLUMNS_MAX, KEY_CHARS_MAX},
+    rows::{Column, Row, Shape, StatedTtls},
+    scan::Page,
 };
 use kula_values::{Field, Identifier, Quoted, Type, UserType};
 use obstacles::Obstacle;
@@ -90,8 +91,11 @@ impl Keyspace {
         let with_columns = |view: &Value| {
             (view.clone(), columns.iter().filter(|it| it["table_name"] == view["view_name"]).cloned().collect())
         };
-        for options in rows("system_schema.tables").await?.into_iter().filter(|row| !is_internal(row)) {
+        let tables = rows("system_schema.tables").await?;
+        for mut options in tables.iter().filter(|row| !is_internal(row)).cloned() {
             let name = text(&options, "table_name").to_owned();
+            let has_log = tables.iter().any(|row| row["table_name"] == format!("{name}_scylla_cdc_log"));
+            options["cdc"] = (has_log || options["cdc"] == true).into();
             let own = |rows: &[Value]| Vec::from_iter(rows.iter().filter(|row| row["table_name"] == name).cloned());
             match keyspace.table(options, own(&columns)) {
                 Ok(table) => keyspace.tables.push(Table {
@@ -212,6 +216,28 @@ impl Table {
         self.options["gc_grace_seconds"].as_u64().unwrap_or(0)
     }
 
+    /// Fails if a row of the page has a TTL that CQL hides and the user has not stated.
+    pub fn check_ttls(&self, page: &Page) -> Result<(), MigrateError> {
+        let is_unstated = |(_, row): &&(_, Row)| row.unstated(&self.shape).next().is_some();
+        let Some((_, row)) = page.rows.iter().find(is_unstated) else { return Ok(()) };
+        let options =
+            Vec::from_iter(row.unstated(&self.shape).map(|it| format!("{it} {}=TTL", self.name))).join(" and ");
+        let key = String::from_iter(self.shape.key_text(&row.key).chars().take(KEY_CHARS_MAX));
+        let why = format!(
+            "CQL hides a TTL of the row {key}; give {options}, with the TTL of the application's INSERT, none, or cells if each row has that of its cells"
+        );
+        Err(MigrateError::Undecided { why })
+    }
+
+    /// Takes the TTLs that the user has stated for this table, or else for all.
+    fn state_ttls(&mut self, choice: &Choice) {
+        let stated = |ttls: &[StatedTtl]| {
+            let own = ttls.iter().rfind(|ttl| ttl.table.as_ref() == Some(&self.name));
+            own.or_else(|| ttls.iter().rfind(|ttl| ttl.table.is_none())).map(|ttl| ttl.seconds)
+        };
+        self.shape.ttls = StatedTtls { row: stated(&choice.row_ttls), collections: stated(&choice.collection_ttls) };
+    }
+
     /// The table of this name in the target. Fails unless it has the same key and all columns.
     pub fn counterpart<'a>(&self, target: Option<&'a Keyspace>) -> Result<&'a Table, MigrateError> {
         let found = target.and_then(|target| target.tables.iter().find(|table| table.name == self.name));
@@ -243,28 +269,17 @@ impl Migration<'_> {
             )));
         }
         let mut keyspace = existing(self.source, &self.keyspace).await?;
-        let choice = Choice { tables: self.tables.clone(), is_unmasked: self.is_unmasked };
+        let choice = Choice {
+            tables: self.tables.clone(),
+            is_unmasked: self.is_unmasked,
+            row_ttls: self.row_ttls.clone(),
+            collection_ttls: self.collection_ttls.clone(),
+        };
         if let Some(obstacle) = keyspace.choose(&choice).into_iter().next() {
             return Err(MigrateError::unfit(obstacle.why));
         }
         if let Some(obstacle) = keyspace.masks_in_force(self.source).await.into_iter().next() {
             return Err(MigrateError::unfit(obstacle.why));
-        }
-        let mut named = self.row_ttls.iter().chain(&self.collection_ttls).filter_map(|ttl| ttl.table.as_ref());
-        let exists =
-            |name: &String| keyspace.tables.iter().map(|it| &it.name).chain(&keyspace.passed_over).any(|it| it == name);
-        if let Some(name) = named.find(|name| !exists(name)) {
-            return Err(MigrateError::unfit(format!(
-                "a TTL is given for table {name}, which keyspace {} lacks",
-                self.keyspace
-            )));
-        }
-        for table in &mut keyspace.tables {
-            let stated = |ttls: &[StatedTtl]| {
-                let own = ttls.iter().rfind(|ttl| ttl.table.as_ref() == Some(&table.name));
-                own.or_else(|| ttls.iter().rfind(|ttl| ttl.table.is_none())).map(|ttl| ttl.seconds)
-            };
-            table.shape.ttls = StatedTtls { row: stated(&self.row_ttls), collections: stated(&self.collection_ttls) };
         }
         Ok(keyspace)
     }

@@ -1,6 +1,7 @@
 //! The things that stop a copy before it begins. `copy` fails at the first of them, and `check` lists them all. Pure.
 
 use super::{Keyspace, Table};
+use crate::StatedTtl;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The options of a copy that decide whether it can begin.
@@ -11,6 +12,8 @@ pub struct Choice {
     /// Whether the user has said that the source's role reads masked columns in the clear.
     #[serde(rename = "unmasked")]
     pub is_unmasked: bool,
+    pub row_ttls: Vec<StatedTtl>,
+    pub collection_ttls: Vec<StatedTtl>,
 }
 
 pub(super) struct Obstacle {
@@ -22,6 +25,8 @@ pub(super) struct Obstacle {
 pub(super) enum WayRound {
     Without(String),
     Unmasked,
+    /// This option for this table.
+    Ttl(&'static str, String),
     CreateKeyspace,
     None,
 }
@@ -54,9 +59,15 @@ impl Keyspace {
             way_round: WayRound::Unmasked,
         });
         let refused = refused.map(|(name, why)| Obstacle::of_table(name, why));
-        let obstacles = unnamed.into_iter().chain(refused).chain(unknown).chain(masked).collect();
+        let stated = choice.row_ttls.iter().chain(&choice.collection_ttls).filter_map(|ttl| ttl.table.as_ref());
+        let misspelt = stated.filter(|name| !names.contains(name)).map(|name| Obstacle {
+            why: format!("a TTL is given for table {name}, which keyspace {} lacks", self.name),
+            way_round: WayRound::None,
+        });
+        let obstacles = unnamed.into_iter().chain(refused).chain(unknown).chain(masked).chain(misspelt).collect();
         self.passed_over = names.into_iter().filter(|name| !is_chosen(name)).cloned().collect();
         self.tables.retain(|table| is_chosen(&table.name));
+        self.tables.iter_mut().for_each(|table| table.state_ttls(choice));
         obstacles
     }
 
