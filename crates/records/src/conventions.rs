@@ -5,7 +5,7 @@ use encoding_rs::Encoding;
 use jiff::tz::{Offset, TimeZone, TimeZoneDatabase};
 use std::{str::FromStr, time::Duration};
 
-/// Where a field is None, the reader takes the likeliest meaning, and gives a note or a refusal where that is doubtful.
+/// Where a field is None, the reader follows the standard of the format, and refuses a file that points to another reading.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct Conventions {
@@ -20,18 +20,22 @@ pub struct Conventions {
     /// Whether a backslash escapes, as in the text format of PostgreSQL and MySQL.
     pub has_escapes: Option<bool>,
     /// Whether an apostrophe before a formula is text, and not the mark that an export writes.
-    pub keeps_apostrophes: bool,
+    pub keeps_apostrophes: Option<bool>,
     /// The cells that stand for null, as the file has them: with their quotes, if they have any. An empty cell is then text.
     pub nulls: Vec<String>,
     /// The zone of timestamps that name none, and of its own abbreviations.
     pub time_zone: Option<Zone>,
+    /// Whether a time that the zone's clocks show twice, or skip, is the later of its two instants.
+    pub takes_later_time: Option<bool>,
     /// The unit of timestamps that are numbers.
     pub epoch_unit: Option<Duration>,
     /// The point or the comma before a number's fraction. The other one separates thousands.
     pub decimal_mark: Option<char>,
-    /// Whether the file has only some columns of its rows, so that the others keep their values.
-    pub is_partial: bool,
-    /// The forms of dates and timestamps. The first that fits a value reads it.
+    /// Whether a record replaces its row. Otherwise the columns that the file lacks keep their values.
+    pub replaces: Option<bool>,
+    /// Whether the later one wins of two records with one key and other values.
+    pub allows_duplicates: bool,
+    /// The forms of dates and timestamps.
     pub date_formats: Vec<DateFormat>,
     /// Whether collections are written as by Python, and not as in CQL.
     pub has_python_literals: Option<bool>,
@@ -46,11 +50,6 @@ pub struct TextEncoding(pub(crate) &'static Encoding);
 pub struct Zone(pub(crate) TimeZone);
 
 impl Conventions {
-    /// The options as the state of an import has them. A state of release 0.3.0 lacks the last three, and still matches.
-    pub(crate) fn described(&self) -> String {
-        format!("{self:?}").replace(", date_formats: [], has_python_literals: None, skipped_fields: []", "")
-    }
-
     /// The name after `--skip-field` that is a field's own, or that of its column.
     pub(crate) fn skipping(&self, field: &str) -> Option<&String> {
         let is_named =
@@ -65,14 +64,15 @@ impl Conventions {
             (self.delimiter.is_some(), "--delimiter"),
             (self.has_quotes.is_some(), "--quote"),
             (self.has_escapes.is_some(), "--escapes"),
-            (self.keeps_apostrophes, "--keep-apostrophes"),
+            (self.keeps_apostrophes.is_some(), "an option for apostrophes"),
             (!self.nulls.is_empty() && format == Format::Jsonl, "--null"),
         ];
         let of_rows = [
             (self.time_zone.is_some(), "--time-zone"),
             (self.epoch_unit.is_some(), "--epoch"),
             (self.decimal_mark.is_some(), "--decimal-mark"),
-            (self.is_partial, "--update"),
+            (self.replaces == Some(false), "--update"),
+            (self.takes_later_time.is_some(), "--ambiguous-time"),
             (!self.date_formats.is_empty(), "--date-format"),
             (self.has_python_literals.is_some(), "--literals"),
             (!self.skipped_fields.is_empty(), "--skip-field"),
@@ -106,16 +106,5 @@ impl FromStr for Zone {
         };
         let zone = fixed().or_else(|| TimeZoneDatabase::bundled().get(name).ok().filter(|zone| !zone.is_unknown()));
         zone.map(Zone).ok_or("a time zone is a name such as Europe/Berlin or UTC, or an offset such as +05:30")
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_options_of_an_earlier_release_are_described_as_its_states_have_them() {
-        let described = Conventions { is_partial: true, ..Conventions::default() }.described();
-        assert!(described.ends_with("epoch_unit: None, decimal_mark: None, is_partial: true }"), "{described}");
     }
 }

@@ -6,7 +6,6 @@
 
 use crate::{
     Digest,
-    files::nameless,
     limits::{LEDGER_PART_ENTRIES, LEDGER_PARTS},
 };
 use kula_types::Map;
@@ -56,7 +55,7 @@ impl Ledger {
         }
         let file = match &mut self.spilled {
             Some(file) => file,
-            none => none.insert(nameless()?),
+            none => none.insert(tempfile::tempfile()?),
         };
         file.write_all_at(&part.waiting, offset_of(self.chunks))?;
         part.chunks.push(self.chunks);
@@ -95,14 +94,13 @@ impl Ledger {
         Ok(comparison)
     }
 
-    /// The line of the first entry whose key an earlier one has, and the line of that one. `counts_equal` takes equal records too.
-    pub fn first_repeat(&self, counts_equal: bool) -> io::Result<Option<[u64; 2]>> {
+    /// The line of the first entry whose key an earlier one has with another record, and the line of that one.
+    pub fn first_repeat(&self) -> io::Result<Option<[u64; 2]>> {
         let mut first = None;
         for part in 0..LEDGER_PARTS {
             let mut last = Map::default();
             self.each_entry(part, |(key_hash, record_hash, line)| {
-                let before =
-                    last.insert(key_hash, (record_hash, line)).filter(|it| counts_equal || it.0 != record_hash);
+                let before = last.insert(key_hash, (record_hash, line)).filter(|it| it.0 != record_hash);
                 first = first.into_iter().chain(before.map(|(_, before)| [line, before])).min();
             })?;
         }
@@ -163,7 +161,7 @@ mod tests {
     fn the_last_record_of_each_key_counts() {
         let twice = ledger((0..MANY).map(|key| (key, 1)).chain((0..MANY / 2).map(|key| (key, 2))));
         assert!(twice.chunks > 0);
-        assert_eq!(twice.first_repeat(false).unwrap(), Some([MANY + 1, 1]));
+        assert_eq!(twice.first_repeat().unwrap(), Some([MANY + 1, 1]));
         let once = ledger((0..MANY).rev().map(|key| (key, if key < MANY / 2 { 2 } else { 1 })));
         assert_eq!(twice.digest().unwrap(), once.digest().unwrap());
         assert_eq!(twice.digest().unwrap().records, MANY);

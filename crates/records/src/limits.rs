@@ -68,7 +68,7 @@ pub const STATE_EVERY: Duration = Duration::from_millis(250);
 /// Number of skipped records that the observer is told one by one. The others are only counted.
 pub const LEFT_OUT_NAMED_MAX: u64 = 20;
 
-/// Bytes at the start of a file that are read for their notes before the first write. That takes a fraction of a second.
+/// Bytes at the start of a file that are checked before the first write. That takes a fraction of a second.
 pub const SURVEY_BYTES: u64 = 4 << 20;
 
 /// Bytes of a file's buffer.
@@ -78,3 +78,5 @@ pub const FILE_BUFFER_BYTES: usize = 256 << 10;
 pub const LEDGER_PARTS: usize = 64;
 /// Entries of a part that are held in memory: 40 bytes each, 8 MiB for all parts.
 pub const LEDGER_PART_ENTRIES: usize = 3_276;
+/// Keys and static values of which an import finds a repetition at its record, in 36 MiB. It finds later ones at its end.
+pub const REMEMBERED_KEYS_MAX: usize = 1_800_000;

@@ -88,7 +88,7 @@ impl<'a> Nodes<'a> {
             }
         });
         if nodes.proven().next().is_none() {
-            nodes.all = vec![Node::new(authority(url).to_string(), url.to_string())];
+            nodes.all = vec![Node::new(authority(url), url.to_string())];
             nodes.all[0].is_proven.store(true, Relaxed);
             nodes.by_seed_only = true;
         }
@@ -182,9 +182,8 @@ impl Node {
     }
 
     /// The URL without scheme and port.
-    pub(crate) fn host(&self) -> &str {
-        let authority = authority(&self.url);
-        authority.rsplit_once(':').filter(|_| !authority.ends_with(']')).map_or(authority, |(host, _)| host)
+    pub(crate) fn host(&self) -> String {
+        parsed(&self.url).host().unwrap_or_default().into()
     }
 
     /// Returns `ProbeDue` to one caller only. For the others the pause lasts until the probe has ended.
@@ -221,7 +220,8 @@ fn backoff_after(failures: u32) -> Duration {
 
 /// The members in an answer of `/v1/ring`, with the scheme and the port of `url`.
 pub fn members(ring: &Value, url: &str) -> Vec<Node> {
-    let (scheme, port) = (scheme(url), port(url));
+    let (uri, port) = (parsed(url), port(url));
+    let scheme = uri.scheme_str().unwrap_or("http");
     let member = |node: &Value| {
         let (host, _) = node["address"].as_str()?.rsplit_once(':')?;
         Some(Node::new(node["name"].as_str()?.to_string(), format!("{scheme}://{host}:{port}")))
@@ -229,23 +229,18 @@ pub fn members(ring: &Value, url: &str) -> Vec<Node> {
     ring["nodes"].as_array().into_iter().flatten().filter_map(member).collect()
 }
 
-/// The port of a URL. An IPv6 address stands in brackets, because it contains colons.
 fn port(url: &str) -> u16 {
-    let behind_address = authority(url).rsplit(']').next().unwrap_or_default();
-    behind_address.rsplit_once(':').and_then(|(_, port)| port.parse().ok()).unwrap_or(if scheme(url) == "https" {
-        443
-    } else {
-        80
-    })
+    let uri = parsed(url);
+    uri.port_u16().unwrap_or(if uri.scheme_str() == Some("https") { 443 } else { 80 })
 }
 
-fn scheme(url: &str) -> &str {
-    url.split_once("://").map_or("http", |(scheme, _)| scheme)
+fn parsed(url: &str) -> http::Uri {
+    url.parse().unwrap_or_default()
 }
 
 /// The host and port of a URL.
-pub(crate) fn authority(url: &str) -> &str {
-    url.split_once("://").map_or(url, |(_, rest)| rest).split('/').next().unwrap_or_default()
+pub(crate) fn authority(url: &str) -> String {
+    parsed(url).authority().map(ToString::to_string).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -37,8 +37,6 @@ pub enum Notice<'a> {
     StartsOver { why: String },
     /// A record cannot be read and is skipped.
     LeftOut { source: &'a str, error: &'a ReadError },
-    /// A remark about how the file is read, such as names that were invented for columns.
-    ReadAs { source: &'a str, note: &'a str },
     /// The state cannot be saved. The import continues, but cannot be resumed.
     NotResumable { state: &'a Path, error: &'a std::io::Error },
     /// The import is complete and its state cannot be removed.

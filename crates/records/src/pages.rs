@@ -43,7 +43,7 @@ pub struct Scan<'a> {
     pub consistency: Consistency,
     /// Whether only the newest sibling is read.
     pub newest: bool,
-    /// Whether rows come with the timestamps and expiries of their cells.
+    /// Whether rows come with the timestamps of their cells.
     pub has_stamps: bool,
 }
 
@@ -114,10 +114,10 @@ enum PageError {
 }
 
 impl<'a> Pages<'a> {
-    /// Number of rows so far with a cell that expires.
-    pub fn expiring_rows(&self) -> u64 {
+    /// As `RowPages::unstamped`.
+    pub fn unstamped_rows(&self) -> u64 {
         match &self.form {
-            Form::Rows(rows) => rows.expiring,
+            Form::Rows(rows) => rows.unstamped,
             Form::Values(_) => 0,
         }
     }

@@ -39,6 +39,11 @@ impl Table {
         Ok(Table { name, id, is_causal: found["kind"] == "causal", typed, columns })
     }
 
+    /// A last-writer-wins table that does not exist yet.
+    pub fn planned(name: TableName, columns: Option<Columns>) -> Table {
+        Table { name, id: String::new(), is_causal: false, typed: None, columns }
+    }
+
     /// Whether records can carry the timestamps of their cells: the table has columns, and none is called `_cells`.
     pub fn can_have_stamps(&self) -> bool {
         self.columns.as_ref().is_some_and(Columns::takes_stamps)
@@ -46,9 +51,7 @@ impl Table {
 
     /// The hash of a record for digests, which leave out the stamps of a row and the scales in its keys.
     pub(crate) fn hash_of(&self, stored: Stored<'_>) -> u128 {
-        let plain = self.columns.as_ref().and_then(|columns| columns.without_stamps(stored.value));
-        let plain =
-            self.columns.as_ref().and_then(|it| it.without_scales(plain.as_deref().unwrap_or(stored.value))).or(plain);
+        let plain = self.columns.as_ref().and_then(|columns| columns.plain(stored.value));
         Stored { value: plain.as_deref().unwrap_or(stored.value), ..stored }.hash()
     }
 

@@ -8,7 +8,6 @@ use crate::{
 };
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use kula_client::append_page;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -35,7 +34,7 @@ pub(crate) fn entries(
         let Page { key_base64url, kind, mut value, mut next } = parse(line)?;
         let key = key_base64url.unwrap_or_default();
         while let Some(after) = next {
-            let encoded = utf8_percent_encode(&after, NON_ALPHANUMERIC);
+            let encoded = String::from_iter(form_urlencoded::byte_serialize(after.as_bytes()));
             let page = format!("{path}/{key}?key-encoding=base64url&limit=10000&after={encoded}");
             let page = parse(&get(client, &page, headers)?.body)?;
             next = page.next.filter(|next| *next > after);

@@ -7,7 +7,6 @@
 use crate::{
     Comparison, Digest, Nodes, Observer, Progress, RequestError, TransferError,
     digest::key_hash,
-    import::Ledgers,
     ledger::Ledger,
     pages::{Pages, Scan},
     retries::Retries,
@@ -45,7 +44,7 @@ struct Reading<'a> {
 /// Reads the table through every node and compares it with what was imported, whose records have this digest.
 pub(crate) fn read_back(
     scan: Scan<'_>,
-    imported: &Ledgers,
+    (imported, is_by_cell): (&Ledger, bool),
     digest: Digest,
     nodes: &Nodes<'_>,
     observer: &dyn Observer,
@@ -53,7 +52,7 @@ pub(crate) fn read_back(
     let reading = Reading {
         scan,
         nodes,
-        is_by_cell: imported.is_partial,
+        is_by_cell,
         retries: Retries::default(),
         records: AtomicU64::new(0),
         bytes: AtomicU64::new(0),
@@ -77,7 +76,10 @@ pub(crate) fn read_back(
     for (read, node) in all.into_iter().zip(&nodes.all) {
         let (ledger, took) = read?;
         let outcome = match ledger {
-            Ok(ledger) => Ok(imported.compare(&ledger, digest).map_err(TransferError::file("read the ledger"))?),
+            Ok(ledger) => {
+                let found = imported.compare(&ledger).map_err(TransferError::file("read the ledger"))?;
+                Ok(if is_by_cell { Comparison { digest, others: 0, ..found } } else { found })
+            }
             Err(why) => Err(why),
         };
         read_backs.push(ReadBack { node: node.name.clone(), took, outcome });

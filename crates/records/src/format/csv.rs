@@ -7,18 +7,19 @@
 use super::{
     Dialect, ReadError, Record,
     csv_delimiter::shown,
-    csv_doubts::Doubts,
+    csv_doubts,
     csv_row::{Cell, Escapes, Row, Syntax},
     formula,
     limits::{FIELDS_MAX, TITLE_ROWS_MAX},
     record_source::RecordSource,
     value::{self, Field, Unrepresentable, shortened},
 };
-use crate::rows::column_name;
+use crate::{
+    rows::column_name,
+    signs::{FILE, Sign},
+};
 use kula_types::{Map, Set};
 use std::io::BufRead;
-
-const NO_NAME: &str = "has no name";
 
 /// The columns' names. A column without a name, such as the row numbers of pandas and R, is named after its position. A
 /// second column with the same name is called `name.1`, as in pandas and R.
@@ -29,10 +30,11 @@ pub struct Header {
     ignored: Vec<usize>,
     /// Number of columns up to the last one with a name in the file.
     named: usize,
-    /// Remarks about names that were invented, and about doubtful rows.
-    notes: Vec<String>,
     syntax: Syntax,
-    doubts: Doubts,
+    /// The header's text, which stands again in files that were joined.
+    text: Vec<u8>,
+    /// Number of cells of the first record, or of columns if that is more.
+    width: Option<usize>,
     /// The first record of a file without a header.
     unread: Option<Row>,
 }
@@ -51,9 +53,17 @@ pub fn next<R: BufRead>(
     };
     let Some(Row { line, mut cells, .. }) = header.next_row(source)? else { return Ok(None) };
     header.ignored.iter().for_each(|at| drop(cells.get_mut(*at).map(Option::take)));
-    // Commas at the end of a line only add empty cells.
+    // Commas at the end of a line only add empty cells. Those of a single line show a comma that lacks its quotes.
     let filled = cells.iter().rposition(Option::is_some).map_or(0, |last| last + 1);
-    if cells.len() < header.named || filled > header.names.len() {
+    let is_fit = cells.len() >= header.named && filled <= header.names.len();
+    let width = cells.len().max(header.names.len());
+    let first = if is_fit { *header.width.get_or_insert(width) } else { width };
+    if first > width {
+        return Err(ReadError::Header {
+            line,
+            what: format!("cells: {}, and {first} in the first record", cells.len()),
+        });
+    } else if !is_fit || first < width {
         let what = format!(
             "cells: {}, columns: {}, delimiter: {}",
             cells.len(),
@@ -92,42 +102,28 @@ impl Header {
             2 * first.filled().filter(is_column).count() + usize::from(source.adds_columns) > first.cells.len();
         let has_default_order =
             names.is_empty() && source.dialect == Dialect::Cqlsh && !columns.is_empty() && !is_header;
-        let (mut header, line) = if has_default_order || !names.is_empty() {
+        let (header, line) = if has_default_order || !names.is_empty() {
             let mut header =
                 Header::new((if has_default_order { columns } else { names }).iter().cloned().map(Some).collect());
             header.ignored.extend((0..names.len()).filter(|at| names[*at].is_empty()));
-            header.notes.retain(|note| !note.contains(NO_NAME));
-            let note = format!(
-                "the file has no header, so its columns are taken to be {}; --names gives others",
-                columns.join(",")
-            );
-            header.notes.extend(has_default_order.then_some(note));
             let repeats =
                 first.filled().map(|name| column_name(name.trim())).eq(names.iter().map(|name| column_name(name)));
-            let (line, doubts) = (first.line, Doubts::new(&first, &source.conventions));
-            header.notes.extend(repeats.then(|| format!("line {line} has the names of --names, and is not imported")));
-            (Header { syntax: first.syntax, doubts, unread: (!repeats).then_some(first), ..header }, line)
+            let line = first.line;
+            (Header { syntax: first.syntax, unread: (!repeats).then_some(first), ..header }, line)
         } else {
-            let title = first.line;
-            let row = below_titles(source, first)?;
-            let (line, syntax, doubts) = (row.line, row.syntax, Doubts::new(&row, &source.conventions));
-            let mut header = Header { syntax, doubts, ..Header::new(row.cells) };
-            header.notes.extend(syntax.is_padded.then(|| {
-                "the header has spaces behind its delimiters, so those around cells are not stored; --delimiter keeps them".into()
-            }));
-            let above = format!(
-                "the header is in line {line}; the lines above it are not imported, which --skip-lines {} confirms",
-                line - 1
-            );
-            header.notes.extend((line > title).then_some(above));
-            (header, line)
+            let mut row = below_titles(source, first)?;
+            let mut plain = row.cells.iter().zip(&row.quoted).filter(|it| it.0.as_deref().is_some_and(is_plain));
+            let is_export = plain.next_back().is_some_and(|it| *it.1) && plain.map(|it| !*it.1).min() == Some(true);
+            let is_export = is_export || (source.text().ends_with(b"\r\n") && source.lines.is_next(b'\n')?);
+            source.signs.note(FILE, Sign::Export, is_export && row.syntax.delimiter == b',');
+            row.quoted.contains(&true).then(|| source.signs.note(FILE, Sign::Quoting, true));
+            unmark(&mut row, source);
+            (
+                Header { syntax: row.syntax, text: source.text().trim_ascii_end().into(), ..Header::new(row.cells) },
+                row.line,
+            )
         };
-        if let Some(other) = header.syntax.other_delimiter.map(shown) {
-            let taken = shown(header.delimiter());
-            header.notes.push(format!(
-                "line {line}: the delimiter is taken to be {taken}, which --delimiter {taken} confirms; --delimiter {other} may fit too"
-            ));
-        }
+        source.signs.note(FILE, Sign::Semicolons, header.delimiter() == b';');
         if source.is_of_rows { Ok(Some(header)) } else { header.with_key(source.key(), line).map(Some) }
     }
 
@@ -135,19 +131,17 @@ impl Header {
         while let Some(mut row) =
             self.unread.take().map_or_else(|| Row::read(source, Some(self.syntax)), |row| Ok(Some(row)))?
         {
-            // A line of spaces is a value only if the file has a single column.
-            if row.cells.len() < self.named && row.filled().all(|text| text.trim().is_empty()) {
+            // A line of spaces, the end mark of DOS, or the header once more, is a value only if the file has a single column.
+            let is_blank = row.cells.len() < self.named && row.filled().all(|text| matches!(text.trim(), "" | "\x1a"));
+            if is_blank || (self.named > 1 && source.text().trim_ascii_end() == self.text) {
                 continue;
             }
-            let repeats =
-                row.filled().eq(&self.names).then_some("the header stands here again, and is read as a record");
-            let (line, given) = (row.line, &source.conventions);
-            let doubts = self.doubts.of(&row, source.text(), self.named, given);
-            for remark in doubts.into_iter().chain([repeats]).flatten() {
-                if !self.notes.iter().any(|note| note.ends_with(remark)) {
-                    self.notes.push(format!("line {line}: {remark}"));
-                }
+            if !source.signs.has(FILE, Sign::Export) {
+                csv_doubts::judge(&row, source)
+                    .map_err(|why| ReadError::Header { line: row.line, what: why.into() })?;
             }
+            unmark(&mut row, source);
+            let given = &source.conventions;
             for (at, (cell, is_quoted)) in
                 row.cells.iter_mut().zip(&row.quoted).enumerate().filter(|_| !given.nulls.is_empty())
             {
@@ -172,11 +166,6 @@ impl Header {
         &self.names
     }
 
-    /// Remarks about columns whose names were invented.
-    pub fn notes(&self) -> &[String] {
-        &self.notes
-    }
-
     fn new(cells: Vec<Cell>) -> Self {
         let given: Vec<String> = cells.into_iter().map(Option::unwrap_or_default).collect();
         let mut taken: Set<String> = given.iter().cloned().collect();
@@ -190,19 +179,11 @@ impl Header {
                 header.names.push(name);
                 continue;
             }
-            let (plain, why) = match name.is_empty() {
-                true => (Some(format!("column_{number}")), NO_NAME.to_string()),
-                false => (None, format!("is another {}", shortened(&name))),
-            };
+            let plain = name.is_empty().then(|| format!("column_{number}"));
             let stem = plain.clone().unwrap_or(name);
             let mut names = plain.into_iter().chain((1..).map(|count| format!("{stem}.{count}")));
             // There are more candidates than columns, so one is free.
-            let free = names.find(|free| taken.insert(free.clone())).unwrap_or_default();
-            header.notes.push(format!(
-                "column {number} {why}: what stands in it is stored as {}; --skip-lines 1 --names gives other names, and leaves out a column for an empty one",
-                shortened(&free)
-            ));
-            header.names.push(free);
+            header.names.extend(names.find(|free| taken.insert(free.clone())));
         }
         header
     }
@@ -217,28 +198,50 @@ impl Header {
     }
 }
 
-/// The header. Rows of one cell that is neither the key nor a column are titles, if a row with such a name follows.
+/// Whether no writer has a reason to quote this name alone. An export shows itself by quotes around the last such name. If it
+/// has fewer than two, its header ends with CR LF and an empty line with LF.
+fn is_plain(name: &str) -> bool {
+    name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+        && name.bytes().any(|byte| byte.is_ascii_alphabetic())
+}
+
+fn unmark<R: BufRead>(row: &mut Row, source: &RecordSource<R>) {
+    if !source.conventions.keeps_apostrophes.unwrap_or_else(|| !source.signs.has(FILE, Sign::Export)) {
+        row.cells
+            .iter_mut()
+            .flatten()
+            .for_each(|cell| formula::unmarked(cell).into_iter().for_each(|text| *cell = text));
+    }
+}
+
+/// The header. Narrower rows that name neither the key nor a column are titles, if a row with such a name follows.
 fn below_titles<R: BufRead>(source: &mut RecordSource<R>, first: Row) -> Result<Row, ReadError> {
     let key = (!source.is_of_rows).then(|| source.key().unwrap_or(value::KEY));
     let known: Set<String> = source.columns.iter().map(String::as_str).chain(key).map(column_name).collect();
     let is_header = |row: &Row| row.filled().any(|name| known.contains(&column_name(name.trim())));
     let has_unnamed_column = || Header::new(first.cells.clone()).names.iter().any(|name| known.contains(name));
-    if source.columns.len() > 1 && first.filled().count() > 1 && !is_header(&first) && !has_unnamed_column() {
+    let mut widest = first.filled().count();
+    let lacks_header = source.columns.len() > 1 && widest > 1 && !has_unnamed_column();
+    if known.is_empty() || is_header(&first) || (widest > 1 && !lacks_header) {
+        return Ok(first);
+    }
+    let is_column = |name: &str| known.contains(&column_name(name.trim()));
+    for _ in 0..TITLE_ROWS_MAX {
+        match Row::read(source, None) {
+            Ok(Some(row)) if row.filled().count() == 1 || !is_header(&row) => widest = widest.max(row.filled().count()),
+            // Wider rows may be records, one of which has a column's name as a value.
+            Ok(Some(row)) if widest == 1 || (widest < row.filled().count() && row.filled().all(is_column)) => {
+                return Ok(row);
+            }
+            _ => break,
+        }
+    }
+    if lacks_header {
         let what = format!(
-            "it names no column of the table; a file without a header needs --names, as in --names {}",
+            "it names no column of the table; --skip-lines passes a title, and a file without a header needs --names, as in --names {}",
             source.columns.join(",")
         );
         return Err(ReadError::Header { line: first.line, what });
-    }
-    if known.is_empty() || is_header(&first) || first.filled().count() > 1 {
-        return Ok(first);
-    }
-    for _ in 0..TITLE_ROWS_MAX {
-        match Row::read(source, None) {
-            Ok(Some(row)) if row.filled().count() == 1 => {}
-            Ok(Some(row)) if is_header(&row) => return Ok(row),
-            _ => break,
-        }
     }
     let names = Vec::from_iter(first.filled().map(String::from));
     Err(match source.is_of_rows {
@@ -258,11 +261,22 @@ fn below_titles<R: BufRead>(source: &mut RecordSource<R>, first: Row) -> Result<
 pub struct Columns {
     names: Vec<String>,
     indices: Map<String, usize>,
+    pub keeps_formulas: bool,
+    /// Number of cells that have got a mark against formulas.
+    pub marked: u64,
+    /// Whether an import must know the file for an export, because it would otherwise doubt a cell.
+    has_doubtful: bool,
 }
 
 impl Columns {
     pub fn take(&mut self, fields: &[Field<'_>]) -> Result<(), Unrepresentable> {
+        let is_doubtful = |text: &str| {
+            text.contains('\\')
+                || (text.contains(['\n', '\r']) && text.contains(','))
+                || formula::marked(text).is_some()
+        };
         for field in fields {
+            self.has_doubtful = self.has_doubtful || is_doubtful(&field.text);
             if self.indices.contains_key(&*field.name) {
                 continue;
             }
@@ -272,53 +286,61 @@ impl Columns {
             if self.names.len() >= FIELDS_MAX {
                 return Err(Unrepresentable::TooManyFields);
             }
+            self.has_doubtful |= is_doubtful(&field.name);
             self.indices.insert(field.name.to_string(), self.names.len());
             self.names.push(field.name.to_string());
         }
         Ok(())
     }
 
-    pub fn write_head(&self, out: &mut Vec<u8>) {
+    pub fn write_head(&mut self, out: &mut Vec<u8>) {
+        let needs_sign = self.has_doubtful && !self.keeps_formulas;
+        let plain = Vec::from_iter((0..self.names.len()).filter(|at| is_plain(&self.names[*at])));
+        let sign = plain.last().copied().filter(|_| needs_sign && plain.len() > 1);
         // The reader takes its delimiter and padding from the header.
-        let could_mislead = |name: &str| name.starts_with(' ') || name.contains(['\t', ';', '|']);
+        let needs_quotes =
+            |at, name: &str| sign == Some(at) || name.starts_with(' ') || name.contains(['\t', ';', '|']);
         if !self.names.is_empty() {
-            write_row(self.names.iter().map(|name| Some(name.as_str())), could_mislead, out);
+            self.marked += self.write_row(self.names.iter().map(|name| Some(name.as_str())), needs_quotes, out);
+        }
+        if needs_sign && sign.is_none() {
+            out.splice(out.len() - 1.., *b"\r\n\n");
         }
     }
 
     /// Appends one row, or nothing.
-    pub fn write(&self, fields: &[Field<'_>], out: &mut Vec<u8>) -> Result<(), Unrepresentable> {
+    pub fn write(&mut self, fields: &[Field<'_>], out: &mut Vec<u8>) -> Result<(), Unrepresentable> {
         let mut cells: Vec<Option<&str>> = vec![None; self.names.len()];
         for field in fields {
             // `look_at` has seen every column before.
             let index = self.indices.get(&*field.name).ok_or_else(|| Unrepresentable::Name(shortened(&field.name)))?;
             cells[*index] = Some(&field.text);
         }
-        write_row(cells.into_iter(), |_| false, out);
+        // The reader skips a line that equals the header.
+        self.marked += self.write_row(cells.into_iter(), |at, text| text == self.names[at], out);
         Ok(())
     }
-}
 
-fn write_row<'a>(cells: impl Iterator<Item = Option<&'a str>>, needs_quotes: fn(&str) -> bool, out: &mut Vec<u8>) {
-    for (index, cell) in cells.enumerate() {
-        if index > 0 {
-            out.push(b',');
-        }
-        match cell {
-            None => {}
-            Some(text)
-                if text.is_empty()
-                    || text.contains(['"', ',', '\n', '\r'])
-                    || needs_quotes(text)
-                    || formula::needs_mark(text) =>
-            {
-                out.push(b'"');
-                out.extend(formula::needs_mark(text).then_some(b'\''));
-                out.extend_from_slice(text.replace('"', "\"\"").as_bytes());
-                out.push(b'"');
+    /// Returns the number of cells with marks.
+    fn write_row<'a>(
+        &self,
+        cells: impl Iterator<Item = Option<&'a str>>,
+        needs_quotes: impl Fn(usize, &str) -> bool,
+        out: &mut Vec<u8>,
+    ) -> u64 {
+        let mut count = 0;
+        for (at, cell) in cells.enumerate() {
+            out.extend((at > 0).then_some(b','));
+            let Some(text) = cell else { continue };
+            let marked = formula::marked(text).filter(|_| !self.keeps_formulas);
+            count += u64::from(marked.is_some());
+            if text.is_empty() || text.contains(['"', ',', '\n', '\r']) || needs_quotes(at, text) || marked.is_some() {
+                out.extend(format!("\"{}\"", marked.as_deref().unwrap_or(text).replace('"', "\"\"")).bytes());
+            } else {
+                out.extend_from_slice(text.as_bytes());
             }
-            Some(text) => out.extend_from_slice(text.as_bytes()),
         }
+        out.push(b'\n');
+        count
     }
-    out.push(b'\n');
 }

@@ -1,7 +1,7 @@
 //! One row of a csv as cells, in the syntax that the file's header shows or its user names.
 
 use super::{
-    Dialect, NOT_UTF8, ReadError, csv_delimiter, formula,
+    Dialect, NOT_UTF8, ReadError, csv_delimiter,
     limits::{FIELDS_MAX, RECORD_BYTES_MAX},
     lines::Next,
     record_source::{RecordSource, too_large},
@@ -16,18 +16,17 @@ pub type Cell = Option<String>;
 #[derive(Clone, Copy, Default)]
 pub struct Syntax {
     pub delimiter: u8,
-    /// Another delimiter that the first line suggests.
+    /// Another delimiter that fits the first line, if neither a header nor the name of a TSV decides.
     pub other_delimiter: Option<u8>,
     /// Whether spaces around cells are layout, as in `id, name`.
     pub is_padded: bool,
     has_quotes: bool,
-    keeps_apostrophes: bool,
     pub escapes: Escapes,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub enum Escapes {
-    /// Nobody has said what a backslash means. It is stored, with a note if it looks like an escape.
+    /// Nobody has said what a backslash means. It is stored, unless all look like escapes.
     #[default]
     Unknown,
     None,
@@ -55,14 +54,8 @@ impl Syntax {
         let is_padded = later.peek().is_some() && later.all(|name| name.starts_with(b" "));
         let is_exact = is_known || given.delimiter.is_some() || !given.names.is_empty();
         let is_padded = is_padded && !is_exact && !first.starts_with(value::KEY.as_bytes());
-        Syntax {
-            delimiter,
-            other_delimiter,
-            is_padded,
-            has_quotes,
-            keeps_apostrophes: given.keeps_apostrophes,
-            escapes,
-        }
+        let is_decided = given.names.is_empty() || (dialect == Dialect::Tabs && delimiter == b'\t');
+        Syntax { delimiter, other_delimiter: other_delimiter.filter(|_| !is_decided), is_padded, has_quotes, escapes }
     }
 }
 
@@ -76,8 +69,6 @@ enum At {
     Quoted,
     /// After a quote in a quoted cell: the end of the cell, or the first of two quotes.
     Quote,
-    /// After a carriage return outside quotes.
-    Return,
     /// After the end of the row.
     Over,
 }
@@ -90,8 +81,6 @@ pub struct Row {
     /// For each cell, whether it stands in quotes.
     pub quoted: Vec<bool>,
     pub syntax: Syntax,
-    /// Whether a cell has lost the apostrophe before a formula.
-    pub is_unmarked: bool,
     at: At,
     cell: Vec<u8>,
     is_quoted: bool,
@@ -123,7 +112,7 @@ impl Row {
             let broken =
                 |what: &str| ReadError::Header { line, what: format!("{} {what}", cause[usize::from(is_quoted)]) };
             // An escaped line break leaves a row unfinished, as an open quote does.
-            while row.at == At::Quoted || (row.at != At::Over && source.text().ends_with(b"\n")) {
+            while row.at == At::Quoted || (row.at != At::Over && matches!(source.text().last(), Some(b'\n' | b'\r'))) {
                 let from = source.text().len();
                 match source.next_line()? {
                     Next::Line => {}
@@ -171,8 +160,7 @@ impl Row {
                     At::Start
                 }
                 (At::Start | At::Quote, b' ') if is_padded => self.at,
-                (_, b'\n') => At::Over,
-                (_, b'\r') => At::Return,
+                (_, b'\n' | b'\r') | (At::Over, _) => At::Over,
                 (At::Start | At::Plain, _) => self.push(byte, At::Plain),
                 (At::Quote, _) if self.cell.ends_with(b"\\") => {
                     return Err(
@@ -180,7 +168,6 @@ impl Row {
                     );
                 }
                 (At::Quote, _) => return Err("characters behind a closing quote; --quote none reads quotes as text"),
-                (At::Return | At::Over, _) => return Err("a carriage return outside of quotes"),
             };
         }
         Ok(())
@@ -199,12 +186,7 @@ impl Row {
             _ if is_null => {}
             Escapes::Cqlsh => text = unescaped(&text),
             Escapes::Backslash => text = without_backslashes(&text).ok_or(UNKNOWN_ESCAPE)?,
-            Escapes::Unknown | Escapes::None => {
-                if let Some(formula) = formula::unmarked(&text).filter(|_| is_quoted && !self.syntax.keeps_apostrophes)
-                {
-                    (text, self.is_unmarked) = (formula.into(), true);
-                }
-            }
+            Escapes::Unknown | Escapes::None => {}
         }
         self.quoted.push(is_quoted);
         if self.syntax.is_padded && !is_quoted {

@@ -26,6 +26,9 @@ pub fn next<R: BufRead>(
         let text = line_of(source.text());
         match next {
             Next::End => break,
+            Next::Line if line == 1 && text.contains(&b'\r') => {
+                return Err(ReadError::Header { line, what: "the lines of deb822 end with a line feed".into() });
+            }
             Next::Line if text.iter().all(|byte| matches!(byte, b' ' | b'\t')) => {
                 *is_in_bad_stanza = false;
                 if first.is_some() {

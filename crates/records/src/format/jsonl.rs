@@ -36,7 +36,12 @@ pub fn next<R: BufRead>(source: &mut RecordSource<R>) -> Result<Option<Record>, 
         let text =
             std::str::from_utf8(source.text()).map_err(|_| ReadError::Malformed { line, what: NOT_UTF8.into() })?;
         let text = text.trim_ascii();
-        if !text.is_empty() {
+        if text.starts_with('[') && (text == "[" || text.contains('{')) {
+            return Err(ReadError::Header {
+                line,
+                what: "the records are in an array; --format json reads that".into(),
+            });
+        } else if !text.is_empty() {
             return if source.is_of_rows { row(text, line) } else { record(text, source.key(), line) }.map(Some);
         }
     }

@@ -1,10 +1,7 @@
 //! Reads lines of a file, with their numbers and offsets. A line that is too long is refused at the limit, and its
 //! rest is skipped only if the caller goes on.
 
-use std::io::{self, BufRead, ErrorKind};
-
-/// The byte order mark of UTF-8, with which spreadsheets begin a file.
-const MARK: &[u8] = b"\xef\xbb\xbf";
+use std::io::{self, BufRead};
 
 /// The result of reading a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,11 +19,13 @@ pub struct Lines<R> {
     number: u64,
     /// Whether the end of a line that was too long is still to come.
     is_in_long_line: bool,
+    /// Whether a carriage return ends a line by itself too.
+    pub ends_at_return: bool,
 }
 
 impl<R: BufRead> Lines<R> {
     pub fn new(source: R) -> Self {
-        Lines { source, offset: 0, number: 0, is_in_long_line: false }
+        Lines { source, offset: 0, number: 0, is_in_long_line: false, ends_at_return: true }
     }
 
     /// Number of bytes read so far.
@@ -39,6 +38,16 @@ impl<R: BufRead> Lines<R> {
         self.number
     }
 
+    /// Whether the buffered part of the next line, or the byte behind it, is a NUL.
+    pub fn has_early_nul(&mut self) -> io::Result<bool> {
+        let chunk = self.source.fill_buf()?;
+        Ok(chunk.iter().take(memchr::memchr(b'\n', chunk).map_or(usize::MAX, |end| end + 2)).any(|byte| *byte == 0))
+    }
+
+    pub fn is_next(&mut self, byte: u8) -> io::Result<bool> {
+        Ok(self.source.fill_buf()?.first() == Some(&byte))
+    }
+
     /// Reads a byte, for records that do not end with lines. `number` then counts the lines that have ended.
     pub fn next_byte(&mut self) -> io::Result<Option<u8>> {
         let byte = io::Read::bytes(&mut self.source).next().transpose()?;
@@ -49,46 +58,36 @@ impl<R: BufRead> Lines<R> {
 
     /// Appends the next line with its end to `into`, which may become at most `most` bytes long.
     pub fn next(&mut self, into: &mut Vec<u8>, most: usize) -> io::Result<Next> {
-        if std::mem::take(&mut self.is_in_long_line) {
-            self.offset += u64::try_from(self.source.skip_until(b'\n')?).unwrap_or(u64::MAX);
+        let began = into.len();
+        while self.is_in_long_line {
+            self.is_in_long_line = !self.piece(into)?;
+            into.truncate(began);
         }
-        let (began, is_first) = (into.len(), self.offset == 0);
-        let (mut any, mut fits) = (false, true);
-        loop {
-            let chunk = match self.source.fill_buf() {
-                Ok(chunk) => chunk,
-                Err(error) if error.kind() == ErrorKind::Interrupted => continue,
-                Err(error) => return Err(error),
-            };
-            if chunk.is_empty() {
-                break;
-            }
-            any = true;
-            let end = chunk.iter().position(|&byte| byte == b'\n');
-            let taken = end.map_or(chunk.len(), |end| end + 1);
-            fits &= into.len() + taken <= most;
-            if fits {
-                into.extend_from_slice(&chunk[..taken]);
-            }
-            self.source.consume(taken);
-            self.offset += u64::try_from(taken).unwrap_or(u64::MAX);
-            self.is_in_long_line = !fits && end.is_none();
-            if end.is_some() || !fits {
-                break;
-            }
+        let mut has_ended = false;
+        while !has_ended && into.len() <= most {
+            has_ended = self.piece(into)?;
         }
-        if !any {
+        if into.len() == began {
             return Ok(Next::End);
         }
-        self.number += 1;
-        if !fits {
+        (self.number, self.is_in_long_line) = (self.number + 1, !has_ended);
+        if into.len() > most {
             into.truncate(began);
             return Ok(Next::TooLong);
         }
-        if is_first && into[began..].starts_with(MARK) {
-            into.drain(began..began + MARK.len());
-        }
         Ok(Next::Line)
+    }
+
+    /// Appends the buffered bytes of the line. Returns whether the line has ended.
+    fn piece(&mut self, into: &mut Vec<u8>) -> io::Result<bool> {
+        let chunk = self.source.fill_buf()?;
+        let end = memchr::memchr2(b'\n', if self.ends_at_return { b'\r' } else { b'\n' }, chunk);
+        let taken = end.map_or(chunk.len(), |end| end + 1);
+        into.extend_from_slice(&chunk[..taken]);
+        self.source.consume(taken);
+        self.offset += taken as u64;
+        let has_line_feed = end.is_some() && into.ends_with(b"\r") && self.source.fill_buf()?.starts_with(b"\n");
+        if has_line_feed { self.piece(into) } else { Ok(end.is_some() || taken == 0) }
     }
 }
 
@@ -132,8 +131,8 @@ mod tests {
     }
 
     #[test]
-    fn the_mark_of_utf8_is_no_part_of_the_first_line() {
-        assert_eq!(lines(b"\xef\xbb\xbfa\n\xef\xbb\xbfb", 9)[0].1, b"a\n");
-        assert_eq!(lines(b"\xef\xbb\xbfa\n\xef\xbb\xbfb", 9)[1].1, b"\xef\xbb\xbfb");
+    fn a_carriage_return_ends_a_line_alone_or_with_the_line_feed_behind_it() {
+        let read = lines(b"ab\r\nc\rd\n\r", 9).into_iter().map(|it| String::from_utf8(it.1).unwrap());
+        assert_eq!(Vec::from_iter(read), ["ab\r\n", "c\r", "d\n", "\r", ""]);
     }
 }

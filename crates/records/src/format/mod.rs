@@ -23,7 +23,7 @@ pub(crate) use jsonl::date;
 pub(crate) use value::{JSON, Text, no_key_column, text_of, walk};
 pub use value::{Unrepresentable, shortened};
 
-use crate::{Conventions, digest::record_hash, limits};
+use crate::{Source, digest::record_hash, limits, signs::FILE};
 use kula_types::Timestamp;
 use record_source::RecordSource;
 use std::{
@@ -33,7 +33,9 @@ use std::{
     path::Path,
 };
 
-const NOT_UTF8: &str = "it is not UTF-8; --encoding reads others, such as --encoding windows-1252 for Excel's";
+const NOT_UTF8: &str = "it is not UTF-8";
+const ENCODINGS: &str =
+    "--encoding names the file's encoding, such as windows-1252 or utf-16le; save a workbook as CSV";
 
 /// The form of the records in a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -144,6 +146,9 @@ pub enum ReadError {
     /// The header or the end of a record cannot be found, so the rest of the file has no meaning.
     #[error("line {line}: {what}")]
     Header { line: u64, what: String },
+    /// The record has two readings. A later record may show which one is meant.
+    #[error("line {line}: {what}")]
+    Doubt { line: u64, what: String },
     /// No column holds the key. `field` is a column that could.
     #[error("line {line}: {what}")]
     NoKeyColumn { line: u64, what: String, field: String },
@@ -163,14 +168,8 @@ pub enum ReadError {
 impl ReadError {
     /// Whether the error concerns one record only, so that the next one can be read.
     pub fn is_of_one_record(&self) -> bool {
-        match self {
-            ReadError::Io(_) | ReadError::Header { .. } | ReadError::NoKeyColumn { .. } => false,
-            ReadError::Malformed { .. }
-            | ReadError::NoKey { .. }
-            | ReadError::NoColumn { .. }
-            | ReadError::EmptyKey { .. }
-            | ReadError::TooLarge { .. } => true,
-        }
+        use ReadError::{Doubt, Header, Io, NoKeyColumn};
+        !matches!(self, Io(_) | Header { .. } | Doubt { .. } | NoKeyColumn { .. })
     }
 }
 
@@ -200,7 +199,9 @@ impl<R: BufRead> Reader<R> {
             Format::Csv => Form::Csv(None),
             Format::Deb822 => Form::Deb822 { is_in_bad_stanza: false },
         };
-        Reader { source: RecordSource::new(source, key), form }
+        let mut source = RecordSource::new(source, key);
+        source.lines.ends_at_return = format != Format::Deb822;
+        Reader { source, form }
     }
 
     /// Reads records for a table with columns. Their keys are empty, and their values have all fields.
@@ -211,22 +212,30 @@ impl<R: BufRead> Reader<R> {
     }
 
     /// `columns` are those of the table in the order of `SELECT *`. They tell a header from a title.
-    pub(crate) fn expecting(mut self, dialect: Dialect, conventions: &Conventions, columns: Vec<String>) -> Self {
-        self.source.conventions = conventions.clone();
-        if dialect == Dialect::Json {
+    pub(crate) fn expecting(mut self, of: &Source, columns: Vec<String>) -> Self {
+        if of.dialect == Dialect::Json {
             self.form = Form::Json(json::Splitter::default());
         }
-        (self.source.dialect, self.source.columns) = (dialect, columns);
-        self
-    }
-
-    pub(crate) fn adding_columns(mut self) -> Self {
-        self.source.adds_columns = true;
+        (self.source.conventions, self.source.signs) = (of.conventions.clone(), of.signs.clone());
+        (self.source.dialect, self.source.columns, self.source.adds_columns) = (of.dialect, columns, of.adds_columns);
         self
     }
 
     /// The next record; `None` at the end of the file.
     pub fn next_record(&mut self) -> Result<Option<Record>, ReadError> {
+        self.next_in_form().map_err(|error| match error {
+            ReadError::Io(error) if error.kind() == io::ErrorKind::InvalidData => {
+                ReadError::Header { line: self.source.number() + 1, what: format!("it is {error}; {ENCODINGS}") }
+            }
+            error => error,
+        })
+    }
+
+    fn next_in_form(&mut self) -> Result<Option<Record>, ReadError> {
+        // UTF-16 without a byte order mark can be valid UTF-8.
+        if self.offset() == 0 && self.source.conventions.encoding.is_none() && self.source.lines.has_early_nul()? {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "not UTF-8").into());
+        }
         while self.source.number() < self.source.conventions.skipped_lines
             && self.source.first_line()? != lines::Next::End
         {}
@@ -239,17 +248,9 @@ impl<R: BufRead> Reader<R> {
         if self.source.is_of_rows { read } else { read.and_then(|record| record.map(fits).transpose()) }
     }
 
-    /// Remarks for the user about how the file is read. Complete after the last record.
-    pub fn notes(&self) -> &[String] {
-        match &self.form {
-            Form::Csv(Some(header)) => header.notes(),
-            Form::Csv(None) | Form::Jsonl | Form::Json(_) | Form::Deb822 { .. } => &[],
-        }
-    }
-
-    /// The delimiter of a csv whose header has been read.
-    pub(crate) fn delimiter(&self) -> Option<u8> {
-        if let Form::Csv(Some(header)) = &self.form { Some(header.delimiter()) } else { None }
+    /// The refusal of the last record, if its reading needs a sign that the file has not shown.
+    pub(crate) fn doubt(&self) -> Option<&'static str> {
+        self.source.needs.iter().find(|(sign, _)| !self.source.signs.has(FILE, *sign)).map(|(_, why)| *why)
     }
 
     /// The fields of all records, if the file names them at its start, and its delimiter.
@@ -315,7 +316,7 @@ pub struct Writer {
     key: Option<String>,
     /// Whether the values are rows, which hold their keys in their own fields.
     is_of_rows: bool,
-    columns: Option<csv::Columns>,
+    pub(crate) columns: Option<csv::Columns>,
     /// Number of fields that were not text and would be text after reading.
     pub turned_to_text: u64,
     /// Number of records that expire, written in a form that does not say so.
@@ -361,8 +362,8 @@ impl Writer {
     }
 
     /// Appends the column names, if the format is csv.
-    pub fn head(&self, out: &mut Vec<u8>) {
-        if let Some(columns) = &self.columns {
+    pub fn head(&mut self, out: &mut Vec<u8>) {
+        if let Some(columns) = &mut self.columns {
             columns.write_head(out);
         }
     }
@@ -386,7 +387,7 @@ impl Writer {
             return Ok(());
         }
         let fields = self.fields(stored)?;
-        match &self.columns {
+        match &mut self.columns {
             Some(columns) => columns.write(&fields, out)?,
             None => deb822::write(&fields, out)?,
         }

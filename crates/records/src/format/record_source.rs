@@ -6,11 +6,17 @@ use super::{
     lines::{Lines, Next},
     value::{self, JSON},
 };
-use crate::Conventions;
-use std::io::{self, BufRead};
+use crate::{
+    Conventions,
+    signs::{Sign, Signs},
+};
+use std::{
+    io::{self, BufRead},
+    rc::Rc,
+};
 
 pub struct RecordSource<R> {
-    lines: Lines<R>,
+    pub lines: Lines<R>,
     key: Option<String>,
     /// Whether records are rows: all their fields are columns, and the table knows which are the key.
     pub is_of_rows: bool,
@@ -20,6 +26,9 @@ pub struct RecordSource<R> {
     pub conventions: Conventions,
     /// As in `Reader::expecting`; empty if they are unknown.
     pub columns: Vec<String>,
+    pub signs: Rc<Signs>,
+    /// The signs that the file must show for the reading of the current record, each with the refusal if it does not.
+    pub needs: Vec<(Sign, &'static str)>,
     /// The lines of the current record.
     buffer: Vec<u8>,
 }
@@ -34,6 +43,8 @@ impl<R: BufRead> RecordSource<R> {
             dialect: Dialect::Plain,
             conventions: Conventions::default(),
             columns: Vec::new(),
+            signs: Rc::default(),
+            needs: Vec::new(),
             buffer: Vec::new(),
         }
     }

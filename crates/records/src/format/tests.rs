@@ -7,7 +7,8 @@ use std::io::BufReader;
 /// Everything a reader says: records, and what it refused.
 fn read_all(bytes: &[u8], format: Format, key: Option<&str>) -> (Vec<Record>, Vec<String>) {
     // A small buffer: lines span its ends.
-    let mut reader = Reader::new(BufReader::with_capacity(7, bytes), format, key);
+    let text = crate::decoded(Box::new(bytes), "utf-8".parse().ok()).unwrap();
+    let mut reader = Reader::new(BufReader::with_capacity(7, text), format, key);
     let (mut records, mut faults) = (Vec::new(), Vec::new());
     loop {
         let before = reader.offset();
@@ -122,13 +123,7 @@ fn a_csv_that_does_not_fit_its_columns_is_refused_with_its_line() {
 
 #[test]
 fn columns_that_the_file_does_not_name_have_the_names_that_people_expect() {
-    let told = |table: &str, key| {
-        let mut reader = Reader::new(table.as_bytes(), Format::Csv, Some(key));
-        let read = story(table, Format::Csv, Some(key));
-        reader.next_record().ok();
-        let notes: String = reader.notes().iter().map(|note| format!("\n  note: {note}")).collect();
-        format!("{}\n{read}{notes}", table.trim_end())
-    };
+    let told = |table: &str, key| format!("{}\n{}", table.trim_end(), story(table, Format::Csv, Some(key)));
     let told = [
         // The row numbers of pandas, and of R.
         told(",name,age\n0,ann,31\n1,bob,\n", "column_1"),
@@ -257,6 +252,7 @@ fn text() -> impl Strategy<Value = String> {
         4 => "[a-z ,\"'\\\\{}:#.\t]{0,12}",
         2 => "\\PC{0,8}",
         1 => "[ab\n\r,\"]{0,8}",
+        1 => "[=+1;' \t\n-]{0,8}",
     ]
 }
 

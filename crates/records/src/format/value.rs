@@ -63,6 +63,8 @@ pub enum Unrepresentable {
     Siblings,
     #[error("its siblings take more than {RECORD_BYTES_MAX} bytes")]
     SiblingsTooLarge,
+    #[error("an import would {0}")]
+    Loss(&'static str),
 }
 
 impl Unrepresentable {

@@ -1,65 +1,63 @@
-//! The ledgers of an import, which tell what the table must show afterwards, and which records meet on one key.
+//! The ledgers of an import, which tell what the table must show afterwards, and which records would overwrite each other.
 
-use crate::{Comparison, Digest, Record, Table, TransferError, digest::key_hash, ledger::Ledger};
-use std::io;
-
-const SAME_KEY: &str = "the later one wins";
-const SAME_STATIC: &str = "all rows of a partition share that column, and the later value wins";
+use crate::{
+    ReadError, Record, Source, Table, TransferError, digest::key_hash, ledger::Ledger, limits::REMEMBERED_KEYS_MAX,
+};
+use kula_types::Map;
 
 pub(crate) struct Ledgers {
     pub(super) records: Ledger,
-    /// The static values. For a partial file it has all values, because a row then has more than its last record.
-    cells: Ledger,
-    pub is_partial: bool,
+    statics: Ledger,
+    /// The short hashes of the first keys and static values, each with that of its content and with its line.
+    remembered: Map<u64, (u32, u32)>,
+    allows_duplicates: bool,
+    file: String,
 }
 
 impl Ledgers {
-    pub fn new(is_partial: bool) -> Ledgers {
-        Ledgers { records: Ledger::new(), cells: Ledger::new(), is_partial }
+    pub fn new(source: &Source) -> Ledgers {
+        let (allows_duplicates, file) = (source.conventions.allows_duplicates, source.name().into());
+        Ledgers { records: Ledger::new(), statics: Ledger::new(), remembered: Map::default(), allows_duplicates, file }
     }
 
     /// Enters a record and returns the hash of its key.
+    #[allow(clippy::cast_possible_truncation, reason = "short hashes, and a line for a message")]
     pub(super) fn enter(&mut self, table: &Table, record: &Record) -> Result<u128, TransferError> {
-        let (key_hash, line) = (key_hash(&record.key), record.line);
-        let mut cells = table.columns.iter().flat_map(|columns| columns.cell_hashes(&record.value, self.is_partial));
-        self.records
-            .add(key_hash, table.hash_of(record.stored()), line)
-            .and_then(|()| cells.try_for_each(|(place, value)| self.cells.add(place, value, line)))
-            .map_err(TransferError::file("write a temporary file"))?;
-        Ok(key_hash)
-    }
-
-    /// The notes, each with its kind, about records that overwrite earlier ones.
-    pub(super) fn notes(&self, table: &Table) -> Result<Vec<(&'static str, String)>, TransferError> {
-        let firsts =
-            self.records.first_repeat(true).and_then(|of_records| Ok((of_records, self.cells.first_repeat(false)?)));
-        let (of_records, of_cells) = firsts.map_err(TransferError::file("read a temporary file"))?;
-        // Two records of one row differ in their cells too, which needs no second note.
-        let of_cells = of_cells.filter(|lines| of_records.is_none_or(|known| known != *lines && !self.is_partial));
-        let key = match &table.columns {
-            Some(columns) => format!("the table's primary key is {}", columns.key().join(", ")),
-            None => "--key names another field".into(),
-        };
-        let of_records = of_records.map(|[line, before]| {
-            (
-                SAME_KEY,
-                format!("line {line}: the record has the same key as that of line {before}, and {SAME_KEY}; {key}"),
-            )
-        });
-        let of_cells = of_cells.map(|[line, before]| {
-            (
-                SAME_STATIC,
-                format!("line {line}: a static column has another value than in line {before}; {SAME_STATIC}"),
-            )
-        });
-        Ok(of_records.into_iter().chain(of_cells).collect())
-    }
-
-    /// Compares the imported records, which have this digest, with what was read.
-    pub fn compare(&self, read: &Ledger, digest: Digest) -> io::Result<Comparison> {
-        match self.is_partial {
-            true => self.cells.compare(read).map(|by_cell| Comparison { digest, others: 0, ..by_cell }),
-            false => self.records.compare(read),
+        let (own, line) = ((key_hash(&record.key), table.hash_of(record.stored())), record.line);
+        let statics = table.columns.iter().flat_map(|columns| columns.cell_hashes(&record.value, false));
+        for (at, (key, content)) in [own].into_iter().chain(statics).enumerate() {
+            let ledger = if at == 0 { &mut self.records } else { &mut self.statics };
+            ledger.add(key, content, line).map_err(|error| TransferError::file("write a temporary file")(error))?;
+            if !self.allows_duplicates && self.remembered.len() < REMEMBERED_KEYS_MAX {
+                let (first, before) = *self.remembered.entry(key as u64).or_insert((content as u32, line as u32));
+                self.refuse(table, at > 0, (first != content as u32).then_some([line, before.into()]))?;
+            }
         }
+        Ok(own.0)
+    }
+
+    /// Finds the repetitions that came too late for `enter`.
+    pub(super) fn check_rest(&self, table: &Table) -> Result<(), TransferError> {
+        let is_full = self.remembered.len() >= REMEMBERED_KEYS_MAX;
+        [(&self.records, false), (&self.statics, true)].into_iter().filter(|_| is_full).try_for_each(
+            |(ledger, is_static)| {
+                self.refuse(
+                    table,
+                    is_static,
+                    ledger.first_repeat().map_err(TransferError::file("read a temporary file"))?,
+                )
+            },
+        )
+    }
+
+    fn refuse(&self, table: &Table, is_static: bool, lines: Option<[u64; 2]>) -> Result<(), TransferError> {
+        let Some([line, before]) = lines else { return Ok(()) };
+        let key = table.columns.as_ref().map(|columns| format!(" ({})", columns.key().join(", "))).unwrap_or_default();
+        let what = match is_static {
+            true => format!("a static column has another value than in line {before}, of the same partition"),
+            false => format!("the record has the same key{key} as that of line {before}, and other values"),
+        };
+        let error = ReadError::Header { line, what: what + "; with --allow-duplicates the later one wins" };
+        Err(TransferError::Record { file: self.file.clone(), error, skipped: 0 })
     }
 }

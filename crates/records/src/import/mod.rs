@@ -11,6 +11,7 @@
 
 mod dates;
 mod failures;
+mod input;
 mod lanes;
 mod ledgers;
 mod lifetimes;
@@ -20,13 +21,14 @@ mod state;
 mod state_file;
 mod window;
 
-pub(crate) use ledgers::Ledgers;
+pub(crate) use input::Input;
 pub use source::Source;
 
 use crate::{
-    Conventions, Digest, Format, Nodes, Notice, Observer, Progress, ReadBack, ReadError, Record, RetryCounts, Sibling,
+    Columns, Conventions, Digest, Format, Nodes, Notice, Observer, Progress, ReadBack, Record, RetryCounts, Sibling,
     Table, TransferError,
-    limits::{LANE_RECORDS_MAX, LANES_MAX, LANES_PER_NODE, STATE_EVERY, SURVEY_BYTES},
+    ledger::Ledger,
+    limits::{LANE_RECORDS_MAX, LANES_MAX, LANES_PER_NODE, STATE_EVERY},
     pages::Scan,
     rows::RowWriter,
     verify,
@@ -37,12 +39,11 @@ use kula_client::Retry;
 use kula_clock::stopwatch::now;
 use kula_types::Consistency;
 use lanes::{Lanes, QueuedRecord, Target, ValueWriter};
+use ledgers::Ledgers;
 use lifetimes::Lifetimes;
-use source::Input;
 use state::{EarlierImport, State, Subject};
 use state_file::StateFile;
 use std::{
-    collections::BTreeMap,
     sync::{
         Arc, Mutex, PoisonError,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -104,20 +105,9 @@ pub struct Totals {
     pub left_out: u64,
     /// Number of records that had expired already and were not stored.
     pub expired: u64,
-    /// Number of fields that were changed or read by a guess, and all notes about how the file was read.
-    pub doubtful: u64,
-    pub notes: Vec<String>,
     /// Number of retries by reason.
     pub retries: RetryCounts,
     pub took: Duration,
-}
-
-/// The result of reading a file.
-struct ReadRecords {
-    ledger: Ledgers,
-    expired: u64,
-    doubtful: u64,
-    notes: Vec<String>,
 }
 
 struct StartedImport<'a> {
@@ -157,7 +147,7 @@ impl<'a> Importing<'a> {
             let (records, can_resume) = (window.done().records, state_file.works());
             return Err(TransferError::Interrupted { records, can_resume });
         }
-        let (ReadRecords { ledger, expired, doubtful, notes }, retries) = put?;
+        let ((ledger, expired), retries) = put?;
         state_file.forget();
         let done = window.done();
         let digest = ledger.records.digest().map_err(TransferError::file("read a temporary file"))?;
@@ -168,8 +158,6 @@ impl<'a> Importing<'a> {
             resumed,
             left_out: left_out.load(Ordering::Relaxed),
             expired,
-            doubtful,
-            notes,
             retries,
             took: began.elapsed(),
         };
@@ -188,7 +176,26 @@ impl Imported<'_> {
     pub fn read_back(&self, observer: &dyn Observer) -> Result<Vec<ReadBack>, TransferError> {
         let Import { table, consistency, nodes, .. } = self.import;
         let scan = Scan { table, consistency, newest: false, has_stamps: false };
-        verify::read_back(scan, &self.ledger, self.totals.digest, nodes, observer)
+        let read =
+            |ledger, is_by_cell| verify::read_back(scan, (ledger, is_by_cell), self.totals.digest, nodes, observer);
+        let by_record = read(&self.ledger.records, false)?;
+        let differs = by_record.iter().flat_map(|it| &it.outcome).any(|it| it.missing + it.different > 0);
+        let keeps_values = |columns: &&Columns| self.import.is_partial() || columns.has_statics();
+        let Some(columns) =
+            table.columns.as_ref().filter(keeps_values).filter(|_| differs && self.import.source.can_repeat())
+        else {
+            return Ok(by_record);
+        };
+        // A row may have more columns than its record, so only the file's values are compared now.
+        let (mut input, mut cells, now) = (self.import.input()?, Ledger::new(), nodes.time_us()?);
+        while let Some(record) = input.next(None)? {
+            let mut entries =
+                columns.unexpired(record, now).into_iter().flat_map(|it| columns.cell_hashes(&it.value, true));
+            entries
+                .try_for_each(|it| cells.add(it.0, it.1, 0))
+                .map_err(TransferError::file("write a temporary file"))?;
+        }
+        read(&cells, true)
     }
 }
 
@@ -198,13 +205,12 @@ impl<'a> Import<'a> {
         self.table.check_key(self.key.as_deref())?;
         let Table { name, id, .. } = self.table;
         let mut subject = Subject::new(&self.nodes.identity.cluster_id, name, id, self.format, self.key.as_deref());
-        if self.source.conventions != Conventions::default() {
-            subject.format += &format!(" {}", self.source.conventions.described());
+        subject.format +=
+            &format!(" {:?}", Conventions { allows_duplicates: false, ..self.source.conventions.clone() });
+        if self.source.length().is_some() {
+            self.input()?.survey()?;
         }
-        let told = self.survey()?;
-        let mut begun = self.begin(&subject)?;
-        begun.input.follows_survey = told.is_some();
-        begun.input.told = told.unwrap_or_default();
+        let begun = self.begin(&subject)?;
         let records = begun.checkpoint.digest.records;
         if records > 0 {
             self.observer.notice(Notice::Resumes { source: self.source.name(), records });
@@ -214,22 +220,13 @@ impl<'a> Import<'a> {
         Ok(Importing { import: self, begun, window, state_file })
     }
 
-    /// Reads the start of a file, so that its notes and a refusal of its header or quotes come before the first write. Returns those
-    /// notes as `Input::told` has them; None for a pipe, which is not held up for this.
-    fn survey(&self) -> Result<Option<BTreeMap<String, usize>>, TransferError> {
-        if self.source.length().is_none() {
-            return Ok(None);
-        }
-        let (mut input, mut ledger) = (Input::new(self)?, Ledgers::new(self.source.conventions.is_partial));
-        while input.offset() < SURVEY_BYTES {
-            match input.next(false) {
-                Ok(Some(record)) => drop(ledger.enter(self.table, &record)?),
-                Err(error @ TransferError::Record { error: ReadError::Header { .. }, .. }) => return Err(error),
-                Ok(None) | Err(_) => break,
-            }
-        }
-        input.tell_notes(true, ledger.notes(self.table)?);
-        Ok(Some(input.told))
+    fn input(&self) -> Result<Input<'a>, TransferError> {
+        Input::new(&self.source, self.format, self.key.as_deref(), self.table, self.left_out_max)
+    }
+
+    /// Whether a record changes only its own columns.
+    fn is_partial(&self) -> bool {
+        self.table.columns.is_some() && self.source.conventions.replaces != Some(true)
     }
 
     fn begin(&self, subject: &Subject) -> Result<StartedImport<'a>, TransferError> {
@@ -255,8 +252,7 @@ impl<'a> Import<'a> {
     }
 
     fn beginning(&self, begun_at: i64) -> Result<StartedImport<'a>, TransferError> {
-        let input = Input::new(self)?;
-        let ledger = Ledgers::new(self.source.conventions.is_partial);
+        let (input, ledger) = (self.input()?, Ledgers::new(&self.source));
         let (checkpoint, lifetimes) = (Checkpoint::default(), Lifetimes::new(begun_at));
         Ok(StartedImport { input, ledger, expired: 0, checkpoint, begun_at, lifetimes })
     }
@@ -269,7 +265,7 @@ impl<'a> Import<'a> {
             begun.begun_at = state.begun_at;
         }
         while begun.checkpoint.digest.records < state.records {
-            let Ok(Some(record)) = begun.input.next(false) else { return Ok(None) };
+            let Ok(Some(record)) = begun.input.next(None) else { return Ok(None) };
             begun.checkpoint.digest.add(record.stored().hash());
             if let Some(record) = self.unexpired(record, &begun.lifetimes) {
                 begun.ledger.enter(self.table, &record)?;
@@ -304,7 +300,7 @@ impl<'a> Import<'a> {
         begun: StartedImport<'_>,
         window: &Window,
         state_file: &StateFile<'_>,
-    ) -> Result<(ReadRecords, RetryCounts), TransferError> {
+    ) -> Result<((Ledgers, u64), RetryCounts), TransferError> {
         let lane_count = (LANES_PER_NODE * self.nodes.all.len()).min(LANES_MAX);
         let (failures, is_over, left_out) =
             (Arc::new(Failures::new(&self.nodes.all)), AtomicBool::new(false), Arc::clone(&begun.input.left_out));
@@ -315,7 +311,7 @@ impl<'a> Import<'a> {
             failures: &failures,
             consistency: self.consistency,
             reads_first: is_causal && !self.blind,
-            is_partial: self.source.conventions.is_partial,
+            is_partial: self.is_partial(),
             dates: (!is_causal).then(|| Dates::new(begun.begun_at, begun.lifetimes.now_us())),
             run: format!("{:016x}", rand::random::<u64>()),
             file: self.source.name(),
@@ -355,8 +351,7 @@ impl<'a> Import<'a> {
     fn target(&self, failures: &Arc<Failures>) -> Result<Target<'a>, TransferError> {
         let Import { table, nodes, consistency, .. } = *self;
         if let Some(columns) = &table.columns {
-            let writer =
-                RowWriter::prepare(&table.name, columns, consistency, nodes, self.source.conventions.is_partial)?;
+            let writer = RowWriter::prepare(&table.name, columns, consistency, nodes, self.is_partial())?;
             return Ok(Target::Rows(Box::new(writer)));
         }
         let counted = Arc::clone(failures);
@@ -369,33 +364,33 @@ impl<'a> Import<'a> {
         })))
     }
 
-    /// Reads the file and gives each record to the lane of its key. Ends early if the import is stopped.
+    /// Reads the file and gives each record to the lane of its key. Ends early if the import is stopped. Also counts the expired.
     fn read_all(
         &self,
         begun: StartedImport<'_>,
         window: &Window,
         lanes: Vec<SyncSender<QueuedRecord>>,
-    ) -> Result<ReadRecords, TransferError> {
+    ) -> Result<(Ledgers, u64), TransferError> {
         let StartedImport { mut input, mut ledger, mut expired, checkpoint, begun_at: _, lifetimes } = begun;
         let lane_count = u128::try_from(lanes.len()).unwrap_or(1);
         let mut before = checkpoint.offset;
-        while let Some(record) = input.next(true)? {
+        while let Some(record) = input.next(Some(self.observer))? {
             let (hash, bytes, end) = (record.stored().hash(), record.stored().bytes(), input.offset());
+            let record = self.unexpired(record, &lifetimes);
+            let key_hash = record.as_ref().map(|record| ledger.enter(self.table, record)).transpose()?;
             let Some(number) = window.enter(end, end - before, bytes, hash) else { break };
             before = end;
-            let Some(record) = self.unexpired(record, &lifetimes) else {
+            let Some((record, key_hash)) = record.zip(key_hash) else {
                 window.acknowledge(&[number]);
                 expired += 1;
                 continue;
             };
-            let key_hash = ledger.enter(self.table, &record)?;
             let lane = usize::try_from(key_hash % lane_count).unwrap_or(0);
             if lanes[lane].send(QueuedRecord::new(number, record, &lifetimes)).is_err() {
                 break;
             }
         }
-        let notes = input.tell_notes(true, ledger.notes(self.table)?);
-        Ok(ReadRecords { ledger, expired, doubtful: input.doubtful(), notes })
+        ledger.check_rest(self.table).map(|()| (ledger, expired))
     }
 }
 

@@ -1,24 +1,18 @@
 //! The sources of an import's records.
 
+use super::{Input, spool::Spool, state};
 use crate::{
-    Columns, Conventions, Dialect, Format, Import, Notice, Observer, Reader, Record, TransferError,
-    encoding::decoded_from,
-    import::{spool::Spool, state},
-    limits::{FILE_BUFFER_BYTES, LEFT_OUT_NAMED_MAX},
-    rows::Remarks,
+    Conventions, Dialect, Format, Reader, Table, TransferError, decoded, limits::FILE_BUFFER_BYTES, signs::Signs,
 };
 use std::{
-    collections::BTreeMap,
     fs::File,
     io::{self, BufRead, BufReader, Read},
     path::{Path, PathBuf},
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+    rc::Rc,
 };
 
 /// A file, a named pipe, or standard input.
+#[derive(Clone, Default)]
 pub struct Source {
     name: String,
     /// The file; None for standard input.
@@ -29,18 +23,15 @@ pub struct Source {
     copy: Option<Spool>,
     pub dialect: Dialect,
     pub conventions: Conventions,
+    /// The signs that all readers of the source have found.
+    pub(crate) signs: Rc<Signs>,
+    /// Whether the table gets a column for each field that has none.
+    pub(crate) adds_columns: bool,
 }
 
 impl Source {
     pub fn standard_input() -> Self {
-        Source {
-            name: "standard input".into(),
-            path: None,
-            length: None,
-            copy: None,
-            dialect: Dialect::Plain,
-            conventions: Conventions::default(),
-        }
+        Source { name: "standard input".into(), ..Source::default() }
     }
 
     pub fn file(path: &Path) -> Result<Self, TransferError> {
@@ -72,28 +63,30 @@ impl Source {
         self.path.as_deref().filter(|_| self.length.is_some()).map(state::path_of)
     }
 
-    /// Fails if an import into a table of values, which skips `left_out_max` records, would end before it stores one.
-    pub fn check_first_record(
+    /// Fails if an import into this table would refuse the start of the source. A pipe is read up to its first record.
+    pub fn check_start(
         &mut self,
         format: Format,
         key: Option<&str>,
+        table: &Table,
         left_out_max: u64,
     ) -> Result<(), TransferError> {
         self.keep()?;
-        let mut reader = self.reader(format, key, None)?;
-        let mut skipped = 0;
-        while let Err(error) = reader.next_record() {
-            if !error.is_of_one_record() || skipped >= left_out_max {
-                return Err(TransferError::Record { file: self.name.clone(), error, skipped });
-            }
-            skipped += 1;
-        }
-        Ok(())
+        Input::new(&self.anew(), format, key, table, left_out_max)?.survey()
+    }
+
+    /// The source without its signs, which hold for the columns of one table only.
+    pub(crate) fn anew(&self) -> Source {
+        Source { signs: Rc::default(), ..self.clone() }
+    }
+
+    pub(super) fn can_repeat(&self) -> bool {
+        self.length.is_some() || self.copy.is_some()
     }
 
     /// Lets a pipe be read more than once, through a temporary file.
-    pub(crate) fn keep(&mut self) -> Result<(), TransferError> {
-        if self.length.is_none() && self.copy.is_none() {
+    pub fn keep(&mut self) -> Result<(), TransferError> {
+        if !self.can_repeat() {
             let spool = Spool::new(self.bytes()?);
             self.copy = Some(spool.map_err(TransferError::file(format!("copy {} to a temporary file", self.name)))?);
         }
@@ -111,10 +104,10 @@ impl Source {
             return Err(TransferError::Options { why });
         }
         let bytes = Box::new(BufReader::with_capacity(FILE_BUFFER_BYTES, self.bytes()?));
-        let text = decoded_from(bytes, self.conventions.encoding)
-            .map_err(TransferError::file(format!("read {}", self.name)))?;
+        let text =
+            decoded(bytes, self.conventions.encoding).map_err(TransferError::file(format!("read {}", self.name)))?;
         let reader = if columns.is_some() { Reader::of_rows(text, format) } else { Reader::new(text, format, key) };
-        Ok(reader.expecting(self.dialect, &self.conventions, columns.unwrap_or_default()))
+        Ok(reader.expecting(self, columns.unwrap_or_default()))
     }
 
     fn bytes(&self) -> Result<Box<dyn Read + Send>, TransferError> {
@@ -128,104 +121,4 @@ impl Source {
 
 fn open(path: &Path) -> Result<File, TransferError> {
     File::options().read(true).open(path).map_err(TransferError::file(format!("read {}", path.display())))
-}
-
-/// The readable records of a source. The import ends if too many others were skipped.
-pub struct Input<'a> {
-    reader: Reader<Box<dyn BufRead>>,
-    /// The columns of the table, if its records are rows.
-    columns: Option<&'a Columns>,
-    remarks: Remarks,
-    name: String,
-    /// Number of skipped records, shared with the display of progress.
-    pub left_out: Arc<AtomicU64>,
-    /// As in `Table`.
-    typed: Option<&'a str>,
-    left_out_max: u64,
-    observer: &'a dyn Observer,
-    /// The length of each note that the observer has got, by its kind.
-    pub told: BTreeMap<String, usize>,
-    /// Whether a survey has come before, which has named the columns that the file lacks.
-    pub follows_survey: bool,
-    /// The number of notes when they were last looked at.
-    note_count: usize,
-}
-
-impl<'a> Input<'a> {
-    pub fn new(import: &Import<'a>) -> Result<Self, TransferError> {
-        let Import { ref source, format, ref key, table, left_out_max, observer, .. } = *import;
-        let columns = table.columns.as_ref();
-        Ok(Input {
-            reader: source.reader(format, key.as_deref(), columns.map(Columns::names))?,
-            remarks: Remarks::new(format, &source.conventions),
-            columns,
-            typed: table.typed.as_deref(),
-            name: source.name.clone(),
-            left_out: Arc::default(),
-            left_out_max,
-            observer,
-            told: BTreeMap::new(),
-            follows_survey: false,
-            note_count: 0,
-        })
-    }
-
-    /// The next readable record. With `tells`, the observer is told of each skipped one, and of each new note.
-    pub fn next(&mut self, tells: bool) -> Result<Option<Record>, TransferError> {
-        loop {
-            let read = match (self.reader.next_record(), self.columns) {
-                (Ok(Some(record)), Some(columns)) => {
-                    self.remarks.take_header(columns, self.reader.header());
-                    columns.normal(&record, &mut self.remarks).map(Some)
-                }
-                (Ok(Some(record)), None) if let Some(kind) = self.typed => crate::typed::normal(record, kind).map(Some),
-                (read, _) => read,
-            };
-            let error = match read {
-                Ok(record) => {
-                    let note_count = self.reader.notes().len() + self.remarks.count();
-                    if tells && std::mem::replace(&mut self.note_count, note_count) < note_count {
-                        self.tell_notes(false, Vec::new());
-                    }
-                    return Ok(record);
-                }
-                Err(error) => error,
-            };
-            let left_out = self.left_out.load(Ordering::Relaxed);
-            if !error.is_of_one_record() || left_out >= self.left_out_max {
-                return Err(TransferError::Record { file: self.name.clone(), error, skipped: left_out });
-            }
-            self.left_out.store(left_out + 1, Ordering::Relaxed);
-            if tells && left_out < LEFT_OUT_NAMED_MAX {
-                self.observer.notice(Notice::LeftOut { source: &self.name, error: &error });
-            }
-        }
-    }
-
-    /// Number of bytes read for the records so far.
-    pub fn offset(&self) -> u64 {
-        self.reader.offset()
-    }
-
-    /// Number of fields that were changed or read by a guess.
-    pub fn doubtful(&self) -> u64 {
-        self.remarks.doubtful
-    }
-
-    /// Returns all notes about how the file is read, with `more`, and tells the observer those of a new kind. At the end of a
-    /// pass, a note that has gained columns is told again.
-    pub fn tell_notes(&mut self, is_end: bool, more: Vec<(&'static str, String)>) -> Vec<String> {
-        let names_absent = is_end || !self.follows_survey;
-        let of_rows = self.columns.map(|columns| self.remarks.notes(columns, names_absent)).unwrap_or_default();
-        let of_reader = self.reader.notes().iter().map(|note| (note.as_str(), note.clone()));
-        let mut notes = Vec::new();
-        for (kind, note) in of_reader.chain(of_rows).chain(more) {
-            if self.told.get(kind).is_none_or(|length| is_end && note.len() > *length) {
-                self.told.insert(kind.into(), note.len());
-                self.observer.notice(Notice::ReadAs { source: &self.name, note: &note });
-            }
-            notes.push(note);
-        }
-        notes
-    }
 }

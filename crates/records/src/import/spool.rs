@@ -1,7 +1,6 @@
 //! A pipe that can be read from its start again. Only the bytes that a reader has asked for are copied to a temporary file,
 //! so a pipe whose first record is refused is not read to its end.
 
-use crate::files::nameless;
 use std::{
     fs::File,
     io::{self, Read},
@@ -25,7 +24,10 @@ struct Shared {
 
 impl Spool {
     pub fn new(pipe: Box<dyn Read + Send>) -> io::Result<Spool> {
-        Ok(Spool { shared: Arc::new(Mutex::new(Shared { pipe: Some(pipe), copy: nameless()?, copied: 0 })), at: 0 })
+        Ok(Spool {
+            shared: Arc::new(Mutex::new(Shared { pipe: Some(pipe), copy: tempfile::tempfile()?, copied: 0 })),
+            at: 0,
+        })
     }
 }
 

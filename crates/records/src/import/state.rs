@@ -6,7 +6,7 @@
 //! because a table that was dropped and created again has lost all records.
 
 use super::window::Checkpoint;
-use crate::{Format, TableName, files::beside};
+use crate::{Format, TableName};
 use serde::{Deserialize, Serialize};
 use std::{
     io::{self, Write},
@@ -38,7 +38,7 @@ pub struct State {
     pub records: u64,
     /// Timestamp of the file's first record, in microseconds.
     pub begun_at: i64,
-    /// Modification time of the file when the run began; None in a state of 0.1.0.
+    /// Modification time of the file when the run began.
     pub modified: Option<std::time::SystemTime>,
     digest: String,
 }
@@ -99,7 +99,7 @@ impl Subject {
 
 /// The path of the state of an import of this file.
 pub fn path_of(file: &Path) -> PathBuf {
-    beside(file, ".kula-import")
+    file.with_added_extension("kula-import")
 }
 
 #[allow(clippy::disallowed_methods, reason = "the import's own file, not the database's")]
@@ -122,7 +122,7 @@ pub fn load(path: &Path, subject: &Subject) -> io::Result<EarlierImport> {
 /// Writes a new file and renames it, so that a complete state exists at any time.
 #[allow(clippy::disallowed_methods, reason = "the import's own file, not the database's")]
 pub fn save(path: &Path, state: &State) -> io::Result<()> {
-    let temporary = beside(path, ".new");
+    let temporary = path.with_added_extension("new");
     let mut file = std::fs::File::options().create(true).write(true).truncate(true).open(&temporary)?;
     file.write_all(&serde_json::to_vec(state)?)?;
     drop(file);

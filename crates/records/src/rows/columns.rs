@@ -1,7 +1,8 @@
 //! The columns of a table, and which field of a record goes into which. Pure.
 
 use super::{
-    Remarks,
+    FieldReader,
+    field::Fault,
     json::value_of,
     stamps::{self, Stamps},
 };
@@ -51,9 +52,9 @@ pub struct Columns {
     pub(super) all: Vec<Column>,
     positions: Map<String, usize>,
     /// Whether a key, a set or a map's key has a decimal, which is one element in all its spellings.
-    pub(super) has_scaled: bool,
-    /// Whether the cluster's format keeps the spelling of such decimals.
-    pub(super) keeps_scales: bool,
+    has_scaled: bool,
+    /// The table's `default_time_to_live` in seconds.
+    pub(super) default_ttl: u32,
     /// Whether a row exists only through its values, as in a compact table that has more than a key.
     pub(super) needs_value: bool,
 }
@@ -113,13 +114,7 @@ impl Column {
 impl Columns {
     pub(super) fn new(all: Vec<Column>) -> Self {
         let positions = all.iter().enumerate().map(|(at, column)| (column.name.clone(), at)).collect();
-        Columns {
-            has_scaled: all.iter().any(Column::is_scaled),
-            keeps_scales: true,
-            needs_value: false,
-            all,
-            positions,
-        }
+        Columns { has_scaled: all.iter().any(Column::is_scaled), default_ttl: 0, needs_value: false, all, positions }
     }
 
     /// The names of the primary key's columns.
@@ -142,39 +137,53 @@ impl Columns {
         self.all.iter().map(|column| column.name.clone()).collect()
     }
 
-    /// A record of a file as the row that it becomes.
-    pub(crate) fn normal(&self, record: &Record, remarks: &mut Remarks) -> Result<Record, ReadError> {
-        let (line, Fields { row, stamps, nulls }) = (record.line, self.row(record.line, &record.value, Some(remarks))?);
+    /// A record of a file as the row that it becomes. The columns that it clears follow as nulls, and then its stamps.
+    pub(crate) fn normal(&self, record: &Record, file: &mut FieldReader) -> Result<Record, ReadError> {
+        let (line, Fields { row, stamps, nulls }) = (record.line, self.row(record.line, &record.value, Some(file))?);
         let malformed = |what| ReadError::Malformed { line, what };
         let has_value = || self.all.iter().zip(&row).any(|(column, value)| !column.is_key() && value.is_some());
-        // A partial record may clear a value, and adds no row of its own.
-        if self.needs_value && !remarks.conventions.is_partial && !has_value() {
-            return Err(malformed("the record has only a key, and a compact table has no row without a value".into()));
+        if self.needs_value && file.conventions.replaces != Some(false) && !has_value() {
+            let why = "a compact table has no row without a value; with --update such a record only clears its columns";
+            return Err(malformed(why.into()));
         }
         let record = self.record(line, &row.iter().map(Option::as_deref).collect::<Vec<_>>());
         let mut record = record.map_err(|error| malformed(error.to_string()))?;
-        match stamps {
-            Some(stamps) => {
-                self.cells(&row, &stamps).map(|_| stamps::append(&mut record.value, &stamps)).map_err(malformed)?
+        if file.conventions.replaces != Some(true)
+            && !self.has_counters()
+            && !stamps.as_ref().is_some_and(stamps::has_timestamps)
+        {
+            let named = |at: &usize| nulls.contains(at) || file.header.iter().flatten().any(|it| it == at);
+            record.value.pop();
+            for at in (0..row.len()).filter(|at| row[*at].is_none() && !self.all[*at].is_key()).filter(named) {
+                record.value.extend(format!(",{}:null", serde_json::Value::from(&*self.all[at].name)).bytes());
             }
-            None if remarks.conventions.is_partial && self.has_counters() => {}
-            None if remarks.conventions.is_partial => {
-                let named = |at: &usize| nulls.contains(at) || remarks.header.iter().flatten().any(|it| it == at);
-                record.value.pop();
-                for at in (0..row.len()).filter(|at| row[*at].is_none() && !self.all[*at].is_key()).filter(named) {
-                    record.value.extend(format!(",{}:null", serde_json::Value::from(&*self.all[at].name)).bytes());
-                }
-                record.value.push(b'}');
-            }
-            None => remarks.replaces_rows = true,
+            record.value.push(b'}');
+        }
+        if let Some(stamps) = stamps {
+            self.cells(&row, &stamps, 0).map_err(malformed)?;
+            stamps::append(&mut record.value, &stamps);
         }
         Ok(record)
+    }
+
+    /// The object of `normal` as a read gives it back and as digests cover it; None if it has that form already.
+    pub(crate) fn plain(&self, json: &[u8]) -> Option<Vec<u8>> {
+        let mut open = self.split_stamps(json).map_or(json.strip_suffix(b"}")?, |(values, _)| values);
+        while let Some(rest) = open.strip_suffix(b"\":null") {
+            open = &rest[..memchr::memmem::rfind(rest, b",\"")?];
+        }
+        let plain = (open.len() + 1 < json.len()).then(|| [open, b"}"].concat());
+        self.without_scales(plain.as_deref().unwrap_or(json)).or(plain)
+    }
+
+    pub(crate) fn has_statics(&self) -> bool {
+        self.all.iter().any(|column| column.kind == Kind::Static)
     }
 
     /// The ledger's entries for the static values in a row's object. With `is_partial` there is also one for each other value,
     /// and one for the row itself. A null has the hash 0.
     pub(crate) fn cell_hashes(&self, json: &[u8], is_partial: bool) -> Vec<(u128, u128)> {
-        if !is_partial && self.all.iter().all(|column| column.kind != Kind::Static) {
+        if !is_partial && !self.has_statics() {
             return Vec::new();
         }
         let (mut members, mut entries, plain) = (Vec::new(), Vec::new(), self.without_scales(json));
@@ -200,7 +209,7 @@ impl Columns {
 
     /// A row's object with the fewest digits in keys and sets; None if it has them already. Digests cover this form,
     /// because a cluster of an earlier format returns no other.
-    pub(crate) fn without_scales(&self, json: &[u8]) -> Option<Vec<u8>> {
+    fn without_scales(&self, json: &[u8]) -> Option<Vec<u8>> {
         let text = self.has_scaled.then(|| std::str::from_utf8(json).ok())??;
         let (mut plain, mut copied) = (Vec::new(), 0);
         let walked = walk(text, |name, value| {
@@ -225,48 +234,33 @@ impl Columns {
         Ok(Record::new(line, self.without_scales(&key).unwrap_or(key), members(row.len())?, JSON.into()))
     }
 
-    /// The values of a JSON object's members, and its stamps. Without `remarks` the object is one that `normal` has made.
-    pub(super) fn row(&self, line: u64, json: &[u8], mut remarks: Option<&mut Remarks>) -> Result<Fields, ReadError> {
+    /// The values of a JSON object's members, and its stamps. Without `file` the object is one that `normal` has made.
+    pub(super) fn row(&self, line: u64, json: &[u8], mut file: Option<&mut FieldReader>) -> Result<Fields, ReadError> {
         let malformed = |what: String| ReadError::Malformed { line, what };
         let mut members = Vec::new();
         let text = std::str::from_utf8(json).map_err(|_| malformed("it is not UTF-8".into()))?;
         walk(text, |name, value| members.push((name, value))).map_err(|error| malformed(error.to_string()))?;
         let mut row: Row = vec![None; self.all.len()];
-        let (mut stamps, mut blank, mut nulls): (Option<Stamps>, _, _) = (None, Vec::new(), Vec::new());
+        members.retain(|(field, _)| !file.as_mut().is_some_and(|file| file.skips(field)));
+        let stamps = members.iter().position(|(field, _)| field == stamps::MEMBER && self.takes_stamps()).map(|at| {
+            let given = crate::format::text_of(members.remove(at).1).and_then(|text| serde_json::from_str(&text).ok());
+            given.ok_or_else(|| malformed(format!("{} is not as kula export writes it", stamps::MEMBER)))
+        });
+        let (stamps, mut nulls): (Option<Stamps>, _) = (stamps.transpose()?, Vec::new());
         for (field, json) in members {
-            if remarks.as_mut().is_some_and(|remarks| remarks.skips(&field)) {
-                continue;
-            }
-            if field == stamps::MEMBER && self.takes_stamps() {
-                let given = crate::format::text_of(json).and_then(|text| serde_json::from_str(&text).ok());
-                stamps = Some(
-                    given.ok_or_else(|| malformed(format!("{field} is not as kula export --timestamps writes it")))?,
-                );
-                continue;
-            }
             let at = self.position(&field).ok_or_else(|| ReadError::NoColumn { line, field: shortened(&field) })?;
-            let Column { name, ty, .. } = &self.all[at];
-            let value = match &mut remarks {
-                Some(remarks) => remarks.value(line, at, self, json),
-                None => value_of(ty, json).map_err(|why| why.to_string()),
+            let column @ Column { name, ty, .. } = &self.all[at];
+            let value = match &file {
+                Some(file) if file.is_searching => Ok(file.value(at, column, json).unwrap_or_default()),
+                // Only an export writes stamps, and its values have no other spellings.
+                Some(file) if stamps.is_none() => file.value(at, column, json),
+                _ => value_of(ty, json).map_err(|why| Fault::Unreadable(why.to_string())),
             };
-            let value = value.map_err(|why| malformed(format!("{}: {why}", shortened(&field))))?;
-            let value = value.filter(|value| !is_stored_as_null(ty, value));
+            let value = value.map_err(|fault| fault.at(line, &field, json))?.filter(|it| !is_stored_as_null(ty, it));
             nulls.extend(value.is_none().then_some(at));
-            blank.extend(
-                (value.is_none()
-                    && !ty.is_multi_cell()
-                    && crate::format::text_of(json).is_some_and(|it| it.is_empty()))
-                .then_some(at),
-            );
             if value.is_some() && std::mem::replace(&mut row[at], value).is_some() {
                 return Err(malformed(format!("two fields go into the column {name}")));
             }
-        }
-        // An empty field of a number is null, unless a stamp shows that it is CQL's empty value.
-        for at in blank.into_iter().filter(|at| stamps.as_ref().is_some_and(|it| it.contains_key(&self.all[*at].name)))
-        {
-            row[at].get_or_insert_default();
         }
         self.check_key(line, &row)?;
         Ok(Fields { row, stamps, nulls })
@@ -311,10 +305,9 @@ mod tests {
             column("Note", Type::TEXT, Kind::Regular),
             column("tags", Type::set(Type::TEXT).unwrap(), Kind::Regular),
         ]);
-        match columns.normal(
-            &Record::new(3, Vec::new(), json.into(), JSON.into()),
-            &mut Remarks::new(crate::Format::Jsonl, &Default::default()),
-        ) {
+        let mut file = FieldReader::new(crate::Format::Jsonl, &crate::Source::standard_input());
+        file.conventions.replaces = Some(true);
+        match columns.normal(&Record::new(3, Vec::new(), json.into(), JSON.into()), &mut file) {
             Ok(record) => {
                 format!("{} {}", String::from_utf8(record.key).unwrap(), String::from_utf8(record.value).unwrap())
             }

@@ -1,4 +1,4 @@
-//! Dates and timestamps in a pattern of `strptime`, and the patterns that would read an unknown one. Pure.
+//! Dates and timestamps in a pattern of `strptime`, and the usual patterns. Pure.
 
 use jiff::{
     civil::{Date, Time},
@@ -69,10 +69,6 @@ impl DateFormat {
     pub(super) fn read(&self, text: &str) -> Option<Dated> {
         parse(&self.0, text)
     }
-
-    pub(super) fn has_short_year(&self) -> bool {
-        self.0.contains("%y") || self.0.contains("%D")
-    }
 }
 
 fn parse(pattern: &str, text: &str) -> Option<Dated> {
@@ -122,11 +118,17 @@ fn parse(pattern: &str, text: &str) -> Option<Dated> {
     Some(Dated { date: moment.date(), time: moment.time(), zone })
 }
 
-/// The end of a refusal of this text: the usual patterns that read it.
-pub(super) fn advice(text: &str) -> String {
+/// The usual patterns that read this text, each with its reading.
+pub(super) fn usual(text: &str) -> Vec<(String, Dated)> {
+    let days = DAYS.iter().filter(|day| strtime::BrokenDownTime::parse_prefix(day, text).is_ok());
     let with_clock = |day| CLOCKS.iter().flat_map(move |clock| ZONES.map(|zone| format!("{day}{clock}{zone}")));
-    let fitting = |day| with_clock(day).find(|pattern| parse(pattern, text).is_some());
-    let mut found = Vec::from_iter(DAYS.iter().chain([&CTIME, &UNIX_DATE]).filter_map(fitting));
+    let fitting = |day| with_clock(day).find_map(|pattern| parse(&pattern, text).map(|dated| (pattern, dated)));
+    days.chain([&CTIME, &UNIX_DATE]).filter_map(fitting).collect()
+}
+
+/// The end of a refusal of this text.
+pub(super) fn advice(text: &str) -> String {
+    let mut found = Vec::from_iter(usual(text).into_iter().map(|(pattern, _)| pattern));
     // May is its own abbreviation.
     found.dedup_by(|later, first| later.replace("%B", "%b") == *first);
     match &found[..] {

@@ -1,21 +1,19 @@
 //! The columns of a table as a node describes them, and those that `--columns` makes of a file's fields.
 
 use super::{
-    Columns, Remarks,
+    Columns,
     columns::{Column, Kind, column_name},
 };
 use crate::{
     Format, Nodes, ReadError, Reader, RequestError, Source, Table, TableName, TransferError,
     format::{no_key_column, shortened, walk},
-    http::{get_json, strange},
+    http::strange,
+    import::Input,
     limits::{DEFINE_TIMEOUT, FIELDS_MAX},
 };
 use kula_values::{Identifier, Quoted, Type};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
-
-/// The first cluster format that keeps the scales of decimals in keys.
-const SCALES_FORMAT: u64 = 6;
 
 /// A table that has a column for each field of a file.
 pub struct Defined {
@@ -40,7 +38,12 @@ impl Columns {
         let text = |column: &Value, member: &str| column[member].as_str().unwrap_or_default().to_string();
         let names: Vec<String> = listed.iter().map(|(column, _)| Quoted(&text(column, "name")).to_string()).collect();
         let select = format!("SELECT {} FROM {}", names.join(", "), name.quoted());
-        let typed = nodes.link(0, DEFINE_TIMEOUT).ask_any(|cql| Ok(cql.prepare(&select)?.columns()))?;
+        let ttl = format!(
+            "SELECT default_time_to_live FROM system_schema.tables WHERE keyspace_name = '{}' AND table_name = '{}'",
+            name.keyspace, name.table
+        );
+        let ask = |cql: &kula_cql_protocol::client::Blocking| Ok((cql.prepare(&select)?.columns(), cql.rows(&ttl)?));
+        let (typed, ttl) = nodes.link(0, DEFINE_TIMEOUT).ask_any(ask)?;
         if typed.len() != listed.len() {
             return Err(strange(nodes.seed(), format!("{name} has other columns in CQL")));
         }
@@ -51,29 +54,15 @@ impl Columns {
         };
         let mut columns = Columns::new(listed.into_iter().zip(typed.iter()).map(column).collect());
         columns.needs_value = described["cql_options"]["compact_storage"] == "true" && list("columns").next().is_some();
-        // Only a note depends on the format, so a role that may not ask for it still imports.
-        let upgrade = columns.has_scaled.then(|| get_json(nodes.seed(), "/v1/upgrade").ok()).flatten();
-        columns.keeps_scales =
-            upgrade.and_then(|it| it["format"].as_u64()).is_none_or(|format| format >= SCALES_FORMAT);
+        columns.default_ttl = ttl.concat().concat().parse().ok().filter(|_| !columns.has_counters()).unwrap_or(0);
         Ok(columns)
     }
 }
 
 /// Reads the whole source, and gives the table a text column for each field that has none. A table that does not exist
 /// is created, with the field `key` as its primary key; its keyspace must exist. A source that is a pipe is copied to a
-/// temporary file, so that it can be imported afterwards.
+/// temporary file, so that it can be imported afterwards. The schema stays as it is if the start of the file is refused.
 pub fn define_columns(
-    nodes: &Nodes<'_>,
-    name: TableName,
-    source: &mut Source,
-    format: Format,
-    key: Option<&str>,
-) -> Result<Defined, TransferError> {
-    define_columns_skipping(nodes, name, source, format, key, u64::MAX)
-}
-
-/// As `define_columns`. The schema stays as it is if an import that skips `left_out_max` records would store none.
-pub fn define_columns_skipping(
     nodes: &Nodes<'_>,
     name: TableName,
     source: &mut Source,
@@ -103,14 +92,13 @@ pub fn define_columns_skipping(
     // A file of cqlsh for a new table must have a header.
     let of_new_table = || Vec::from_iter(key.filter(|_| source.dialect != crate::Dialect::Cqlsh).map(String::from));
     let names = known.map_or_else(of_new_table, Columns::names);
-    let plain = || source.reader(format, None, Some(names.clone()));
     // A first line of cqlsh in which half of the cells name columns is a header only if the table cannot store it.
-    let starts_with_row = match known.filter(|_| source.dialect == crate::Dialect::Cqlsh) {
-        Some(columns) => find_row(plain()?, columns, Remarks::new(format, &source.conventions), 0).is_ok(),
+    let starts_with_row = match found.as_ref().filter(|_| source.dialect == crate::Dialect::Cqlsh) {
+        Some(table) => Input::new(&source.anew(), format, None, table, 0)?.next(None).is_ok(),
         None => false,
     };
-    let reader = || plain().map(|reader| if starts_with_row { reader } else { reader.adding_columns() });
-    let mut first_pass = reader()?;
+    source.adds_columns = !starts_with_row;
+    let mut first_pass = source.anew().reader(format, None, Some(names))?;
     let fields = fields(&mut first_pass, left_out_max).map_err(|error| unreadable(source, error))?;
     let unknown = fields
         .iter()
@@ -123,8 +111,8 @@ pub fn define_columns_skipping(
     } else {
         let column = key_column.as_ref().and_then(|key| key.parse::<Identifier>().ok());
         let column = column.filter(|column| fields.is_empty() || added.contains(column));
-        let column =
-            column.ok_or_else(|| unreadable(source, no_key_column(1, key, &fields, first_pass.delimiter())))?;
+        let column = column
+            .ok_or_else(|| unreadable(source, no_key_column(1, key, &fields, first_pass.header().map(|it| it.1))))?;
         added.insert(column.clone());
         format!("CREATE TABLE IF NOT EXISTS {} ({}, PRIMARY KEY ({column}))", name.quoted(), declared(&added))
     };
@@ -135,9 +123,7 @@ pub fn define_columns_skipping(
             Column { name: name.as_str().into(), ty: Type::TEXT, kind }
         }));
         planned.sort_by_key(|column| column.kind);
-        let checked =
-            find_row(reader()?, &Columns::new(planned), Remarks::new(format, &source.conventions), left_out_max);
-        checked.map_err(|error| unreadable(source, error))?;
+        source.check_start(format, None, &Table::planned(name.clone(), Some(Columns::new(planned))), left_out_max)?;
         keyspace?;
         nodes.link(0, DEFINE_TIMEOUT).ask_any(|cql| cql.query(&statement))?;
     }
@@ -159,24 +145,6 @@ fn new_columns<'a>(fields: impl Iterator<Item = &'a String>) -> Result<BTreeSet<
         }
     }
     Ok(columns.into_keys().collect())
-}
-
-/// Reads up to the first record that is a row of these columns.
-fn find_row(
-    mut reader: Reader<impl std::io::BufRead>,
-    columns: &Columns,
-    mut remarks: Remarks,
-    mut skips: u64,
-) -> Result<(), ReadError> {
-    loop {
-        match reader
-            .next_record()
-            .and_then(|record| record.map(|record| columns.normal(&record, &mut remarks)).transpose())
-        {
-            Err(error) if error.is_of_one_record() && skips > 0 => skips -= 1,
-            read => return read.map(drop),
-        }
-    }
 }
 
 fn declared(columns: &BTreeSet<Identifier>) -> String {

@@ -1,234 +1,298 @@
-//! Reads one field of a file in its spellings, and names the doubts about it. Pure.
+//! Reads the fields of a file in their spellings. A field with two readings gets the one that its column shows. Pure.
 
 use super::{
+    Columns,
     columns::Column,
-    date_format, instants,
-    json::{JsonError, part},
-    spelling::{self, Reading},
+    date_format::{self, Dated},
+    instants::{self, MILLIS_END},
+    json::part,
+    spelling,
 };
-use crate::{Conventions, Format, format::text_of, shortened};
-use kula_values::{Native, Quotes, Type, ValueError, from_text, normal};
+use crate::{
+    Conventions, Dialect, Format, ReadError, Source,
+    format::text_of,
+    shortened,
+    signs::{FILE, Sign, Signs},
+};
+use kula_values::{Native, Quotes, Type, ValueError, from_text, normal, scale::has_scales};
 use serde_json::value::RawValue;
+use std::{borrow::Cow, ops::Range, rc::Rc};
 
-const COMMA: &str =
-    "the comma is read as the decimal point, as is a lone point: 2.500 is not 2500; --decimal-mark names one";
-const POINT: &str = "a lone point is read as the decimal point: 2.500 is not 2500; --decimal-mark names the mark";
-const ROUNDED: &str = "a number has more digits than its type holds, and is rounded; a decimal column keeps them";
-const INFINITE: &str = "a number such as 1e999 is read as Infinity";
-const MERGED: &str = "a set or map has an element or key twice, and the last one is stored";
-const BACKSLASH: &str = r"a backslash within an element's single quotes is stored as it is; --literals python reads escapes such as \n and \xa0, and --literals cql confirms";
-const ESCAPES: &str =
-    "a collection that is no literal of CQL is read with the escapes of Python, which --literals python confirms";
-const WORD: &str = "an element such as None or nan is stored as text; with --literals python, None is null, which only a tuple or user type holds";
-const NULL_FIELD: &str = "a word such as None or N/A within a tuple or user type is read as null";
-const OTHER_FORM: &str = "a date that does not fit --date-format is read in a form that needs no option";
-const TWO_FORMS: &str = "a date fits two patterns of --date-format with different results, and the first is taken";
-const CENTURY: &str = "a year of two digits is read as one from 1969 to 2068";
-const CLOCK: &str = "a date has no time of day, so that is cut off; a timestamp column keeps it";
-const OBJECT_KEY: &str = r#"an object or array of JSON is stored as its text in the key, such as {"S":"a"}; if a value within it is meant, unwrap that in the file"#;
+const MARK: &str =
+    "a point or a comma may separate the fraction or the thousands; --decimal-mark names the one before a fraction";
+const ORDER: &str = "the column has the day before the month, and also behind it; --date-format names the form";
+const TWO_FORMS: &str = "it fits two patterns of --date-format with different results";
+const UNIT: &str =
+    "the number may be no milliseconds since 1970; --epoch names its unit, and --date-format the form of a date";
+const WORD: &str = r#"the word may be null or text; --null WORD makes it null, --null '"WORD"' does so in quotes, and --null '' stores it"#;
+const PYTHON: &str = r"an element may be in the spelling of Python; --literals python reads None and escapes such as \n, and --literals cql stores them";
+const OBJECT_KEY: &str =
+    r#"an object or array of JSON, such as {"S":"a"}, is no key; unwrap the value within, or write it as a string"#;
 
-/// The facts about a file by which its fields are read.
-pub(super) struct Field<'a> {
-    pub format: Format,
-    pub conventions: &'a Conventions,
-    /// Whether the delimiter is that of countries with a decimal comma.
-    pub has_semicolons: bool,
+/// The numbers that are milliseconds from April 1970 on, and the seconds from 2001 to 2096.
+const MILLIS: Range<u64> = 10_000_000_000..MILLIS_END;
+const SECONDS: Range<u64> = 1_000_000_000..4_000_000_000;
+
+/// The reason why a field gives no value.
+pub(super) enum Fault {
+    /// Only its record is faulty.
+    Unreadable(String),
+    /// It has two readings, and a later record may show which one is meant.
+    Doubt(String),
+    /// It has two readings, and only the user can choose.
+    Stop(&'static str),
 }
 
-impl Field<'_> {
-    /// The value in its normal form; None for null.
-    pub fn read(
-        &self,
-        column: &Column,
-        json: &RawValue,
-        doubts: &mut Vec<&'static str>,
-    ) -> Result<Option<Vec<u8>>, String> {
-        let (ty, is_json) = (&column.ty, self.format == Format::Jsonl);
-        match (ty, text_of(json).filter(|_| json.get() != "null")) {
-            (Type::Native(native), Some(text)) => {
-                let is_text_key = column.is_key() && matches!(native, Native::Text | Native::Ascii);
-                doubts.extend((is_text_key && json.get().starts_with(['{', '['])).then_some(OBJECT_KEY));
-                let mark = self.conventions.decimal_mark;
-                let is_fraction = matches!(native, Native::Decimal | Native::Double | Native::Float);
-                doubts.extend((is_fraction && mark.is_none() && text.rfind(',') > text.rfind('.')).then_some(COMMA));
-                let may_be_grouped = is_fraction && mark.is_none() && self.has_semicolons;
-                doubts.extend((may_be_grouped && spelling::has_thousands(text.trim(), &['.'])).then_some(POINT));
-                // A number of JSON has a point in any country.
-                let mark = mark.filter(|_| json.get().starts_with('"'));
-                self.spelt(*native, &text, (column.is_key(), mark), doubts).map_err(|fault| match fault {
-                    Fault::Spelling(why) => why.into(),
-                    Fault::Value(why)
-                        if (is_fraction && text.contains(',')) || spelling::has_thousands(text.trim(), &['.', ',']) =>
-                    {
-                        format!("{why}; --decimal-mark says what its separators mean")
-                    }
-                    Fault::Value(why) => format!("{why}{}", date_advice(&why).unwrap_or_default()),
-                })
-            }
-            _ if json.get() == "\"\"" && !is_json => Ok(None),
-            (_, Some(text)) if spelling::is_null(text.trim()) => {
-                doubts.push(spelling::WORD_IS_NULL);
-                Ok(None)
-            }
-            _ => self.compound(ty, json, doubts),
+impl Fault {
+    pub fn unreadable(native: Native, expected: &'static str, text: &str) -> Fault {
+        ValueError::Text { ty: native.to_string(), expected, text: shortened(text) }.into()
+    }
+
+    pub fn at(self, line: u64, field: &str, json: &RawValue) -> ReadError {
+        let (field, text) = (shortened(field), shortened(json.get()));
+        match self {
+            Fault::Unreadable(why) => ReadError::Malformed { line, what: format!("{field}: {why}") },
+            Fault::Doubt(why) => ReadError::Doubt { line, what: format!("{field} is {text}: {why}") },
+            Fault::Stop(why) => ReadError::Header { line, what: format!("{field} is {text}: {why}") },
         }
+    }
+}
+
+impl From<ValueError> for Fault {
+    fn from(error: ValueError) -> Fault {
+        Fault::Unreadable(error.to_string())
+    }
+}
+
+/// The facts about a file by which its fields are read.
+pub(crate) struct FieldReader {
+    is_json: bool,
+    pub(super) conventions: Conventions,
+    signs: Rc<Signs>,
+    /// Positions of the columns of a csv's header; None before it is read, and for other formats.
+    pub(super) header: Option<Vec<usize>>,
+    /// The names after `--skip-field` that no field has had.
+    pub unseen: Vec<String>,
+    /// Whether only signs are sought, so that a fault of one field does not end its record.
+    pub is_searching: bool,
+}
+
+impl FieldReader {
+    pub fn new(format: Format, source: &Source) -> FieldReader {
+        let (mut conventions, signs) = (source.conventions.clone(), source.signs.clone());
+        conventions.has_python_literals =
+            conventions.has_python_literals.or((source.dialect == Dialect::Cqlsh).then_some(false));
+        let unseen = conventions.skipped_fields.clone();
+        FieldReader { is_json: format == Format::Jsonl, conventions, signs, header: None, unseen, is_searching: false }
+    }
+
+    pub fn take_header(&mut self, columns: &Columns, names: &[String]) {
+        if self.header.is_none() {
+            self.header =
+                Some(names.iter().filter(|name| !self.skips(name)).filter_map(|it| columns.position(it)).collect());
+        }
+    }
+
+    /// Whether a field goes into no column.
+    pub(super) fn skips(&mut self, field: &str) -> bool {
+        self.conventions.skipping(field).inspect(|name| self.unseen.retain(|it| it != *name)).is_some()
+    }
+
+    /// The value for the column at this position, as a read gives it back; None for null.
+    pub(super) fn value(&self, at: usize, column: &Column, json: &RawValue) -> Result<Option<Vec<u8>>, Fault> {
+        let value = match (&column.ty, text_of(json).filter(|_| json.get() != "null")) {
+            (Type::Native(Native::Text | Native::Ascii), _)
+                if column.is_key() && json.get().starts_with(['{', '[']) =>
+            {
+                return Err(Fault::Unreadable(OBJECT_KEY.into()));
+            }
+            (Type::Native(native @ (Native::Text | Native::Ascii)), Some(text)) => {
+                self.check_word(&text, column.is_key())?;
+                Some(from_text(&(*native).into(), &text)?)
+            }
+            (Type::Native(native), Some(text)) => {
+                self.spelt(*native, &text, at, column.is_key(), !json.get().starts_with('"'))?
+            }
+            (_, Some(text)) if text.is_empty() || spelling::null_word(text.trim()).is_some() => self.null(&text)?,
+            (ty, _) => self.compound(ty, json, at)?,
+        };
+        Ok(value.map(|value| column.as_stored(&value).filter(|_| !has_scales(&column.ty)).unwrap_or(value)))
+    }
+
+    /// Refuses a text that the file uses for null elsewhere.
+    fn check_word(&self, text: &str, is_key: bool) -> Result<(), Fault> {
+        let is_stated = is_key || self.is_json || !self.conventions.nulls.is_empty();
+        let Some(word) = spelling::null_word(text).filter(|_| !is_stated && !self.signs.has(FILE, Sign::Export)) else {
+            return Ok(());
+        };
+        let is_of_dump = text == "\\N" && self.conventions.has_escapes.is_none();
+        if is_of_dump || !self.signs.note(FILE, Sign::Null(word), false) { Err(Fault::Stop(WORD)) } else { Ok(()) }
+    }
+
+    fn null(&self, text: &str) -> Result<Option<Vec<u8>>, Fault> {
+        let is_text_too = spelling::null_word(text).is_some_and(|word| !self.signs.note(FILE, Sign::Null(word), true));
+        if is_text_too { Err(Fault::Stop(WORD)) } else { Ok(None) }
     }
 
     /// A collection, tuple or user type, whose parts have the spellings of cells.
-    fn compound(&self, ty: &Type, json: &RawValue, doubts: &mut Vec<&'static str>) -> Result<Option<Vec<u8>>, String> {
-        let given = self.conventions.has_python_literals;
-        let mut read_as = |is_python: bool| {
-            doubts.clear();
-            part(ty, json, is_python, &mut |ty, text, quotes| self.element(ty, text, quotes, doubts))
+    fn compound(&self, ty: &Type, json: &RawValue, at: usize) -> Result<Option<Vec<u8>>, Fault> {
+        let (given, mut fault) = (self.conventions.has_python_literals, None);
+        let read = part(ty, json, given == Some(true), &mut |ty, text, quotes| {
+            let is_python = (quotes == Quotes::Plain && text.contains('\\'))
+                || (quotes == Quotes::None && ["None", "nan"].contains(&text));
+            let value = match ty {
+                Type::Native(Native::Text | Native::Ascii) if is_python && given.is_none() => Err(Fault::Stop(PYTHON)),
+                // Like a key, an element has no empty text that stands for null.
+                Type::Native(native) => self.spelt(*native, text, at, true, true),
+                ty => return from_text(ty, text).map(Some),
+            };
+            Ok(value.map_err(|why| fault = fault.take().or(Some(why))).unwrap_or_default())
+        });
+        let read = match (read, fault) {
+            (_, Some(fault)) => Err(fault),
+            (Err(_), _) if given.is_none() && json.get().contains(r"\\'") => Err(Fault::Stop(PYTHON)),
+            (read, None) => read.map_err(|why| Fault::Unreadable(format!("{why}{}", form_of(ty)))),
         };
-        let read = match read_as(given == Some(true)) {
-            // Python escapes a quote that CQL would double.
-            Err(_)
-                if given.is_none()
-                    && json.get().contains(r"\\'")
-                    && let Ok(read) = read_as(true) =>
-            {
-                doubts.push(ESCAPES);
-                Ok(read)
-            }
-            read => read,
-        };
-        let refusal = |why: JsonError| {
-            let of_date = if let JsonError::Value(why) = &why { date_advice(why) } else { None };
-            format!("{why}{}", of_date.unwrap_or_else(|| form_of(ty)))
-        };
-        let Some(written) = read.map_err(refusal)? else { return Ok(None) };
-        let sorted = normal(ty, &written).map_err(|why| why.to_string())?;
-        doubts.extend((sorted.len() < written.len()).then_some(MERGED));
+        let Some(written) = read? else { return Ok(None) };
+        let sorted = normal(ty, &written)?;
+        if sorted.len() < written.len() && ty.to_string().contains("map<") {
+            return Err(Fault::Unreadable("a map has a key twice".into()));
+        }
         Ok(Some(sorted.into_owned()))
     }
 
-    fn element(
-        &self,
-        ty: &Type,
-        text: &str,
-        quotes: Quotes,
-        doubts: &mut Vec<&'static str>,
-    ) -> Result<Option<Vec<u8>>, ValueError> {
-        let Type::Native(native) = ty else { return from_text(ty, text).map(Some) };
-        let given = self.conventions.has_python_literals;
-        match native {
-            Native::Text | Native::Ascii => {
-                doubts.extend((quotes == Quotes::Plain && given.is_none() && text.contains('\\')).then_some(BACKSLASH));
-                doubts.extend((quotes == Quotes::None && spelling::is_null(text)).then_some(WORD));
-            }
-            Native::Decimal | Native::Double | Native::Float if text.contains(',') => {
-                // Commas separate elements, so the mark of the file's cells says nothing about them.
-                doubts.extend((text.rfind(',') > text.rfind('.')).then_some(COMMA));
-            }
-            _ => {}
-        }
-        let before = doubts.len();
-        // Like a key, an element has no empty text that stands for null.
-        match self.spelt(*native, text, (true, None), doubts) {
-            Ok(None) => {
-                doubts.truncate(before);
-                doubts.push(NULL_FIELD);
-                Ok(None)
-            }
-            Ok(value) => Ok(value),
-            Err(Fault::Value(why)) => Err(why),
-            Err(Fault::Spelling(_)) => Err(ValueError::Text {
-                ty: ty.to_string(),
-                expected: "a date such as 2024-02-29",
-                text: shortened(text),
-            }),
-        }
-    }
-
-    /// A native value in any of its spellings; None for null.
+    /// A native value in any of its spellings; None for null. A literal's number has a point in any country.
     fn spelt(
         &self,
         native: Native,
-        text: &str,
-        (is_key, mark): (bool, Option<char>),
-        doubts: &mut Vec<&'static str>,
+        written: &str,
+        at: usize,
+        is_key: bool,
+        is_literal: bool,
     ) -> Result<Option<Vec<u8>>, Fault> {
-        let has_form = !self.conventions.date_formats.is_empty() && matches!(native, Native::Date | Native::Timestamp);
-        if has_form && let Some(respelt) = self.by_date_format(native, text.trim(), doubts) {
-            return self.native(&native.into(), &respelt, doubts).map(Some).map_err(|why| match why {
-                ValueError::Text { ty, expected, .. } => {
-                    Fault::Value(ValueError::Text { ty, expected, text: shortened(text) })
-                }
-                why => Fault::Value(why),
-            });
-        }
-        if has_form && self.conventions.epoch_unit.is_none() && text.trim().parse::<u64>().is_ok() {
-            return Err(Fault::Spelling("a number that does not fit --date-format is a timestamp only with --epoch"));
-        }
-        let text = match spelling::read(native, text, self.format == Format::Jsonl, is_key, mark) {
-            Reading::Null(doubt) => {
-                doubts.extend(doubt);
-                return Ok(None);
+        use Native::{Bigint, Date, Decimal, Double, Float, Int, Smallint, Timestamp, Tinyint, Varint};
+        let Some(text) = spelling::read(native, written, is_key) else { return self.null(written) };
+        let value = |text: &str| match native {
+            Date | Timestamp if !text.is_empty() => self.dated(native, written.trim(), text, at),
+            Bigint | Int | Smallint | Tinyint | Varint => {
+                let number = self.number(text, at, is_literal, true)?;
+                let whole = number
+                    .split_once('.')
+                    .filter(|(whole, zeros)| !whole.is_empty() && zeros.bytes().all(|it| it == b'0'));
+                Ok(from_text(&native.into(), whole.map_or(&number, |(whole, _)| whole))?)
             }
-            Reading::Value(text) => text,
-            Reading::Doubtful(doubt) => {
-                doubts.push(doubt);
-                text.into()
-            }
-            Reading::Refused(why) => return Err(Fault::Spelling(why)),
+            Decimal | Double | Float => fraction(native, &self.number(text, at, is_literal, false)?),
+            _ => Ok(from_text(&native.into(), text)?),
         };
-        doubts.extend(has_form.then_some(OTHER_FORM));
-        self.native(&native.into(), &text, doubts).map(Some).map_err(Fault::Value)
+        value(&text).map(Some)
     }
 
-    /// The usual form of a date or a timestamp that fits `--date-format`.
-    fn by_date_format(&self, native: Native, text: &str, doubts: &mut Vec<&'static str>) -> Option<String> {
-        let mut fitting = self.conventions.date_formats.iter().filter_map(|format| Some((format, format.read(text)?)));
-        let (format, dated) = fitting.next()?;
-        doubts.extend(fitting.any(|(_, other)| other != dated).then_some(TWO_FORMS));
-        doubts.extend(format.has_short_year().then_some(CENTURY));
-        if native == Native::Timestamp {
-            return Some(dated.timestamp());
+    /// The number with a point before its fraction, and without other separators.
+    fn number<'t>(&self, text: &'t str, at: usize, is_literal: bool, is_integer: bool) -> Result<Cow<'t, str>, Fault> {
+        let (signs, has_comma) = (&self.signs, text.contains(','));
+        if (is_literal && !has_comma) || !text.contains(['.', ',', ' ', '\u{a0}', '\u{202f}', '\'']) {
+            return Ok(text.into());
         }
-        doubts.extend((dated.time != jiff::civil::Time::midnight()).then_some(CLOCK));
-        Some(dated.date.to_string())
+        if let Some(mark) = self.conventions.decimal_mark {
+            let refusal = || Fault::Unreadable("its separators do not fit --decimal-mark".into());
+            return spelling::with_mark(text, mark).ok_or_else(refusal);
+        }
+        let shown = |mark, number| {
+            signs.note(FILE, Sign::DecimalMark(mark), true);
+            if signs.note(at, Sign::DecimalMark(mark), true) { Ok(number) } else { Err(Fault::Stop(MARK)) }
+        };
+        match (spelling::with_mark(text, '.'), spelling::with_mark(text, ',')) {
+            // Chinese groups have four digits.
+            _ if is_integer && text.ends_with(",0000") => Err(Fault::Stop(MARK)),
+            (Some(number), None) => shown('.', number),
+            (None, Some(number)) => shown(',', number),
+            (Some(point), Some(comma)) if point != comma => {
+                let may_be_foreign = signs.has(FILE, Sign::Semicolons) || signs.has(FILE, Sign::DecimalMark(','));
+                let is_usual = !is_integer && !has_comma && !may_be_foreign && signs.has(FILE, Sign::Far);
+                let usual = || (is_usual && signs.note(at, Sign::DecimalMark(','), false)).then_some('.');
+                let mark = signs.choose(at, Sign::DecimalMark, ['.', ',']).or_else(usual);
+                mark.map(|mark| if mark == '.' { point } else { comma }).ok_or_else(|| Fault::Doubt(MARK.into()))
+            }
+            (number, _) => Ok(number.unwrap_or(text.into())),
+        }
     }
 
-    /// A value of a column, an element or a field, in the usual form of its type.
-    fn native(&self, ty: &Type, text: &str, doubts: &mut Vec<&'static str>) -> Result<Vec<u8>, ValueError> {
-        let refused = |expected| ValueError::Text { ty: ty.to_string(), expected, text: shortened(text) };
-        if *ty == Native::Timestamp.into() && !text.is_empty() {
-            let millis = instants::read(text, self.conventions, &mut |doubt| doubts.push(doubt));
-            return millis.map(|millis| millis.to_be_bytes().into()).map_err(refused);
-        }
-        let value = from_text(ty, text)?;
-        let number = match (ty, value[..].try_into(), value[..].try_into()) {
-            (Type::Native(Native::Float), Ok(bytes), _) => f32::from_be_bytes(bytes).into(),
-            (Type::Native(Native::Double), _, Ok(bytes)) => f64::from_be_bytes(bytes),
-            _ => return Ok(value),
+    /// A date or a timestamp. `text` is what `spelling` has made of `written`.
+    fn dated(&self, native: Native, written: &str, text: &str, at: usize) -> Result<Vec<u8>, Fault> {
+        let (given, is_date) = (&self.conventions, native == Native::Date);
+        let of_text = |text: &str| match is_date {
+            true => Ok(from_text(&native.into(), text)?),
+            false => instants::read(text, given).map(|millis| millis.to_be_bytes().to_vec()),
         };
-        if number.is_infinite() && text.contains(|letter: char| letter.is_ascii_digit()) {
-            // SQLite, and JSON writers that lack a word for it, spell infinity as 1e999 or 9.0e+999.
-            let exponent = text.rsplit_once(['e', 'E']).and_then(|(_, exponent)| exponent.parse::<u32>().ok());
-            if exponent.is_none_or(|exponent| exponent < 999) {
-                return Err(refused("a number within the range of that type"));
-            }
-            doubts.push(INFINITE);
-            return Ok(value);
+        let of_parts = |dated: &Dated| of_text(&if is_date { dated.date.to_string() } else { dated.timestamp() });
+        let mut fitting = given.date_formats.iter().filter_map(|format| format.read(written));
+        if let Some(dated) = fitting.next() {
+            return if fitting.all(|other| other == dated) { of_parts(&dated) } else { Err(Fault::Stop(TWO_FORMS)) };
         }
-        let is_short = text.len() <= 6 && !text.contains(['e', 'E']);
-        let shortest = || kula_values::to_text(ty, &value).unwrap_or_default();
-        doubts.extend((!is_short && spelling::is_rounded(text, number, shortest)).then_some(ROUNDED));
-        Ok(value)
+        match text.parse::<i64>().map(i64::unsigned_abs) {
+            Ok(_) if is_date => {
+                return Err(Fault::unreadable(native, "a date such as 2024-02-29; a number is no date", text));
+            }
+            Ok(size @ 1..) if given.epoch_unit.is_none() => self.check_unit(size, text, at)?,
+            _ => {}
+        }
+        let why = match of_text(text) {
+            Err(Fault::Unreadable(why)) => why,
+            read => return read,
+        };
+        // A year of two digits may be of any century.
+        let is_clear = |(pattern, dated): &(String, Dated)| {
+            given.date_formats.is_empty()
+                && !pattern.contains("%y")
+                && !(is_date && dated.time != jiff::civil::Time::midnight())
+        };
+        let found = Vec::from_iter(date_format::usual(written).into_iter().filter(is_clear));
+        let order = |pattern: &str| {
+            pattern.contains("%m").then(|| pattern.starts_with("%d")).filter(|_| !pattern.starts_with("%Y"))
+        };
+        match &found[..] {
+            [] => Err(Fault::Unreadable(why + &date_format::advice(written))),
+            [(only, _)] if order(only).is_some_and(|it| !self.signs.note(at, Sign::DayFirst(it), true)) => {
+                Err(Fault::Stop(ORDER))
+            }
+            [(_, first), others @ ..] if others.iter().all(|(_, other)| other == first) => of_parts(first),
+            _ => {
+                let shown = self.signs.choose(at, Sign::DayFirst, [true, false]);
+                let chosen = found.iter().find(|(pattern, _)| shown.is_some() && order(pattern) == shown);
+                let doubt =
+                    || Fault::Doubt(format!("the day may come first or second{}", date_format::advice(written)));
+                of_parts(&chosen.ok_or_else(doubt)?.1)
+            }
+        }
+    }
+
+    /// Refuses a number that may be no milliseconds.
+    fn check_unit(&self, size: u64, text: &str, at: usize) -> Result<(), Fault> {
+        let is_like_date = matches!(text.len(), 8 | 12 | 14) && matches!(&text[..2], "19" | "20");
+        if SECONDS.contains(&size) || size >= MILLIS_END || !self.conventions.date_formats.is_empty() {
+            return Err(Fault::Stop(UNIT));
+        }
+        let is_clear = MILLIS.contains(&size) && !is_like_date && self.signs.note(at, Sign::Millis, true);
+        if is_clear || self.signs.has(at, Sign::Millis) { Ok(()) } else { Err(Fault::Doubt(UNIT.into())) }
     }
 }
 
-/// The reason why a text is no value.
-enum Fault {
-    Spelling(&'static str),
-    Value(ValueError),
-}
-
-/// The end of the refusal of a date or a timestamp; None for another type.
-fn date_advice(why: &ValueError) -> Option<String> {
-    let ValueError::Text { ty, text, .. } = why else { return None };
-    matches!(ty.as_str(), "date" | "timestamp").then(|| date_format::advice(text))
+fn fraction(native: Native, text: &str) -> Result<Vec<u8>, Fault> {
+    let value = from_text(&native.into(), text)?;
+    let is_infinite = match (native, value[..].try_into(), value[..].try_into()) {
+        (Native::Float, Ok(bytes), _) => f32::from_be_bytes(bytes).is_infinite(),
+        (Native::Double, _, Ok(bytes)) => f64::from_be_bytes(bytes).is_infinite(),
+        _ => false,
+    };
+    // SQLite, and JSON writers that lack a word for it, spell infinity as 1e999 or 9.0e+999.
+    if is_infinite
+        && text.contains(|letter: char| letter.is_ascii_digit())
+        && !text.ends_with("e999")
+        && !text.ends_with("e+999")
+    {
+        return Err(Fault::unreadable(native, "a number within the range of that type", text));
+    }
+    Ok(value)
 }
 
 /// The forms that a column of this type takes, as the end of a refusal.

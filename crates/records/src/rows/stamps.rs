@@ -7,15 +7,16 @@ use super::{
     columns::{Fields, Kind, Row},
 };
 use crate::Record;
-use kula_migrate::rows::{self, Cell, Shape, Stamp, cells_of, value_of};
+use kula_migrate::rows::{self, Cell, Marker, Shape, Stamp, cells_of, value_of};
 use std::collections::BTreeMap;
 
 pub(super) const MEMBER: &str = "_cells";
 const START: &[u8] = b",\"_cells\":{";
 const MICROS: i64 = 1_000_000;
 
-/// The cells of each column in the order of its value, each as `[timestamp]` or `[timestamp, expiry in seconds]`.
-pub(super) type Stamps = BTreeMap<String, Vec<Vec<i64>>>;
+/// The cells of each column in the order of its value, each as `[timestamp]` or `[timestamp, expiry in seconds]`. The empty
+/// name has the row's marker, unless that is like its oldest cell. A null stands for the timestamp of the import.
+pub(super) type Stamps = BTreeMap<String, Vec<Vec<Option<i64>>>>;
 
 impl Columns {
     /// Whether `MEMBER` has its meaning: a column of that name takes precedence.
@@ -27,7 +28,7 @@ impl Columns {
         self.all.iter().any(|column| column.ty.is_counter())
     }
 
-    pub(super) fn shape(&self, table: String, default_ttl: u32) -> Shape {
+    pub(super) fn shape(&self, table: String) -> Shape {
         let of = |is_key| {
             let columns = self.all.iter().filter(move |column| column.is_key() == is_key);
             columns
@@ -35,30 +36,36 @@ impl Columns {
                 .collect()
         };
         let partition_columns = self.all.iter().filter(|column| column.kind == Kind::PartitionKey).count();
-        Shape { table, key: of(true), partition_columns, columns: of(false), default_ttl, ..Shape::default() }
+        let (default_ttl, lacks_markers) = (self.default_ttl, self.needs_value);
+        Shape {
+            table,
+            key: of(true),
+            partition_columns,
+            columns: of(false),
+            default_ttl,
+            lacks_markers,
+            ..Shape::default()
+        }
     }
 
-    /// The record of `normal` without its stamps.
-    pub(crate) fn without_stamps(&self, json: &[u8]) -> Option<Vec<u8>> {
-        self.split_stamps(json).map(|(values, _)| [values, b"}"].concat())
-    }
-
-    fn split_stamps<'a>(&self, json: &'a [u8]) -> Option<(&'a [u8], Stamps)> {
+    pub(super) fn split_stamps<'a>(&self, json: &'a [u8]) -> Option<(&'a [u8], Stamps)> {
         // A user type can have a field of this name, but then more than one brace follows its object.
-        let start = json.windows(START.len()).rposition(|window| window == START).filter(|_| self.takes_stamps())?;
+        let start =
+            json.ends_with(b"}}").then(|| memchr::memmem::rfind(json, START))?.filter(|_| self.takes_stamps())?;
         Some((&json[..start], serde_json::from_slice(json[start + START.len() - 1..].strip_suffix(b"}")?).ok()?))
     }
 
     /// A record of `normal` without the cells that have expired by `now`; None if none is left.
     pub(crate) fn unexpired(&self, record: Record, now: i64) -> Option<Record> {
-        let is_over = |entry: &Vec<i64>| entry.get(1).is_some_and(|seconds| seconds.saturating_mul(MICROS) <= now);
+        let is_over =
+            |entry: &Vec<_>| stamp(entry, 0).ok().and_then(|it| it.expires).is_some_and(|expires| expires <= now);
         if !self.split_stamps(&record.value).is_some_and(|(_, stamps)| stamps.values().flatten().any(is_over)) {
             return Some(record);
         }
         let Ok(Fields { mut row, stamps: Some(mut stamps), .. }) = self.row(record.line, &record.value, None) else {
             return Some(record);
         };
-        let Ok(cells) = self.cells(&row, &stamps) else { return Some(record) };
+        let Ok((cells, _)) = self.cells(&row, &stamps, 0) else { return Some(record) };
         let has =
             |row: &Row, kind| self.all.iter().zip(row).any(|(column, value)| column.kind == kind && value.is_some());
         let had_cells = has(&row, Kind::Regular);
@@ -68,7 +75,8 @@ impl Columns {
             cells.retain(|cell| cell.stamp.and_then(|stamp| stamp.expires).is_none_or(|expires| expires > now));
             *value = value_of(&column.ty, &cells);
         }
-        if !has(&row, Kind::Regular) && (had_cells || !has(&row, Kind::Clustering)) {
+        let has_marker = stamps.get("").map_or(!had_cells && has(&row, Kind::Clustering), |it| !it.iter().all(is_over));
+        if !has(&row, Kind::Regular) && !has_marker {
             if !has(&row, Kind::Static) {
                 return None;
             }
@@ -87,45 +95,55 @@ impl Columns {
     }
 
     /// The cells of each column outside of the key. Fails unless `stamps` has one for each, or the cell is a counter.
-    pub(super) fn cells(&self, row: &Row, stamps: &Stamps) -> Result<Vec<Vec<Cell>>, String> {
+    pub(super) fn cells(&self, row: &Row, stamps: &Stamps, import: i64) -> Result<(Vec<Vec<Cell>>, Marker), String> {
         let columns = self.all.iter().zip(row).filter(|(column, _)| !column.is_key());
         let of_column = columns.map(|(column, value)| {
             let cells = value.as_ref().map(|value| cells_of(&column.ty, value)).transpose();
             let mut cells = cells.map_err(|error| error.to_string())?.unwrap_or_default();
             let given = stamps.get(&column.name).map_or(&[][..], Vec::as_slice);
             if !column.ty.is_counter() && given.len() != cells.len() {
-                return Err(format!(
-                    "{MEMBER} has {} entries for {}, which has {}",
-                    given.len(),
-                    column.name,
-                    cells.len()
-                ));
+                let (given, name, count) = (given.len(), &column.name, cells.len());
+                return Err(format!("{MEMBER} has {given} entries for {name}, which has {count}"));
             }
             for (cell, given) in cells.iter_mut().zip(given) {
-                cell.stamp = Some(match given[..] {
-                    [timestamp] => Stamp { timestamp, expires: None },
-                    [timestamp, seconds] => Stamp { timestamp, expires: Some(seconds.saturating_mul(MICROS)) },
-                    _ => return Err(format!("an entry of {MEMBER} is [timestamp] or [timestamp, expiry]")),
-                });
+                cell.stamp = Some(stamp(given, import)?);
             }
             Ok(cells)
         });
-        of_column.collect()
+        let marker = stamps.get("").map(|given| given.first().map(|it| stamp(it, import)).transpose()).transpose()?;
+        Ok((of_column.collect::<Result<_, _>>()?, marker.map_or(Marker::Hidden, Marker::of)))
     }
 }
 
-pub(super) fn of_cells(shape: &Shape, cells: &[Vec<Cell>]) -> Stamps {
-    let entry = |stamp: Stamp| {
-        Vec::from_iter([stamp.timestamp].into_iter().chain(stamp.expires.map(|it| (it + MICROS / 2) / MICROS)))
+fn stamp(entry: &[Option<i64>], import: i64) -> Result<Stamp, String> {
+    let ([timestamp] | [timestamp, Some(_)]) = entry else {
+        return Err(format!("an entry of {MEMBER} is [timestamp] or [timestamp, expiry]"));
+    };
+    let expires = entry.get(1).copied().flatten().map(|seconds| seconds.saturating_mul(MICROS));
+    Ok(Stamp { timestamp: timestamp.unwrap_or(import), expires })
+}
+
+pub(super) fn has_timestamps(stamps: &Stamps) -> bool {
+    stamps.values().flatten().any(|entry| entry.first().is_some_and(Option::is_some))
+}
+
+pub(super) fn of_cells(shape: &Shape, cells: &[Vec<Cell>], marker: Marker, has_timestamps: bool) -> Stamps {
+    let entry = |Stamp { timestamp, expires }| {
+        let seconds = expires.map(|it| Some((it + MICROS / 2) / MICROS));
+        Vec::from_iter([has_timestamps.then_some(timestamp)].into_iter().chain(seconds))
     };
     let entries = cells.iter().map(|cells| Vec::from_iter(cells.iter().filter_map(|cell| cell.stamp).map(entry)));
-    shape
-        .columns
-        .iter()
-        .map(|column| column.name.clone())
-        .zip(entries)
-        .filter(|(_, entries)| !entries.is_empty())
-        .collect()
+    let mut stamps =
+        Stamps::from_iter(shape.columns.iter().map(|it| it.name.clone()).zip(entries).filter(|it| !it.1.is_empty()));
+    let regular = shape.columns.iter().filter(|it| !it.is_static).filter_map(|it| stamps.get(&it.name));
+    match marker {
+        Marker::At(own) if regular.flatten().min() != Some(&entry(own)) => {
+            stamps.insert(String::new(), vec![entry(own)])
+        }
+        Marker::Absent => stamps.insert(String::new(), Vec::new()),
+        Marker::At(_) | Marker::Hidden => None,
+    };
+    stamps
 }
 
 /// Adds the member to the end of a record's object, which has at least its key.

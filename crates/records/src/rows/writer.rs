@@ -1,13 +1,13 @@
 //! Writes records as rows.
 //!
-//! A record replaces its row: one mutation deletes the row and inserts it a microsecond later. Nulls for the missing
-//! fields would do the same with a tombstone for each. Both dates are given, so a record that is sent twice is one write.
-//! A record of a partial file is only inserted, with a null for each field that it has as null.
+//! A record is inserted, with a null for each column that it clears. One that replaces its row deletes the row a microsecond
+//! earlier, in the same mutation. Both dates are given, so a record that is sent twice is one write.
 
 use super::{
     Columns, Link,
     columns::{Column, Fields, Kind},
     link::level,
+    stamps,
 };
 use crate::{Nodes, RequestError, TableName, TransferError};
 use futures::future::join_all;
@@ -26,7 +26,7 @@ pub struct RowWriter<'a> {
     /// The statement that replaces or updates a row; None for a table with counters.
     replace: Option<Statement>,
     is_partial: bool,
-    /// The writer of counters, and of records with stamps, which add to their rows.
+    /// The writer of counters, and of records with stamps.
     cells: Writer,
     /// For a partition without rows; None if the table has no static column.
     set_statics: Option<Statement>,
@@ -50,10 +50,6 @@ impl<'a> RowWriter<'a> {
         is_partial: bool,
     ) -> Result<Self, TransferError> {
         let consistency = level(consistency).ok_or(TransferError::Level(consistency))?;
-        let default_ttl = format!(
-            "SELECT default_time_to_live FROM system_schema.tables WHERE keyspace_name = '{}' AND table_name = '{}'",
-            table.keyspace, table.table
-        );
         let table = table.quoted();
         let insert = |is_named: fn(&&Column) -> bool| {
             let names: Vec<String> = columns.all.iter().filter(is_named).map(Column::quoted).collect();
@@ -67,8 +63,7 @@ impl<'a> RowWriter<'a> {
         let has_statics = columns.all.iter().any(|column| column.kind == Kind::Static);
         let set_statics = (has_statics && !columns.has_counters()).then(|| insert(|column| is_of_partition(column)));
         let mut link = nodes.link(0, nodes.cql_timeout());
-        let shape = columns
-            .shape(table.clone(), link.ask_any(|cql| cql.rows(&default_ttl))?.concat().concat().parse().unwrap_or(0));
+        let shape = columns.shape(table.clone());
         let cells = link.ask_any(|cql| cql.run(async |client| Writer::prepare(client, shape.clone()).await))?;
         let mut prepare = |text: String| link.ask_any(|cql| cql.prepare(&text));
         Ok(RowWriter {
@@ -106,10 +101,20 @@ impl<'a> RowWriter<'a> {
         let Fields { row, stamps, nulls } =
             self.columns.row(0, put.json, None).map_err(|error| ClientError::Values { why: error.to_string() })?;
         let Some(replace) = self.replace.as_ref().filter(|_| stamps.is_none()) else {
-            let cells =
-                self.columns.cells(&row, &stamps.unwrap_or_default()).map_err(|why| ClientError::Values { why })?;
-            let key = Vec::from_iter(row.iter().take(self.cells.shape().key.len()).map(Option::as_deref));
-            for part in Row::split(self.cells.shape(), &key, cells).iter().flatten() {
+            let stamps = stamps.unwrap_or_default();
+            let cells = self.columns.cells(&row, &stamps, put.micros.saturating_add(1));
+            let ((cells, marker), shape) = (cells.map_err(|why| ClientError::Values { why })?, self.cells.shape());
+            let key = Vec::from_iter(row.iter().take(shape.key.len()).map(Option::as_deref));
+            if self.replace.is_some() && !stamps::has_timestamps(&stamps) {
+                // The writer of cells only adds to a collection.
+                let is_cleared = |at: &usize| match (&row[at + key.len()], &shape.columns[*at]) {
+                    (Some(_), column) => column.ty.is_multi_cell(),
+                    (None, column) => nulls.contains(&(at + key.len())) || !(self.is_partial || column.is_static),
+                };
+                let cleared = Vec::from_iter((0..cells.len()).filter(is_cleared));
+                self.cells.clear(client, &key, &cleared, put.micros, &self.options).await?;
+            }
+            for part in Row::split(shape, &key, cells, marker).iter().flatten() {
                 match self.is_partial {
                     true => self.cells.update(client, part, &self.options).await?,
                     false => self.cells.write(client, part, &self.options).await?,
