@@ -183,6 +183,13 @@ fn names_a_node(at: &str) -> bool {
     !authority.host().is_empty() && (!has_port || authority.port_u16().is_some_and(|port| port > 0))
 }
 
+/// A path with these parameters as its query.
+pub fn with_query<'a>(path: &str, parameters: impl IntoIterator<Item = (&'a str, &'a str)>) -> String {
+    let start = path.find('?').unwrap_or(path.len()) + 1;
+    let path = if start > path.len() { format!("{path}?") } else { path.into() };
+    form_urlencoded::Serializer::for_suffix(path, start).extend_pairs(parameters).finish()
+}
+
 fn agent(at: &str, most: Duration, credentials: &Credentials) -> Agent {
     // Status 300 is an answer with siblings, not a redirect.
     let config = Agent::config_builder().http_status_as_error(false).max_redirects(0).max_redirects_will_error(false);

@@ -1,6 +1,6 @@
 //! The certificates and the password with which a command reaches a node.
 
-use crate::{cli::Global, client::Failure};
+use crate::{cli::Global, client::Failure, proxy};
 use kula_tls::{ClientPem, ClientTls, Credentials, Login};
 use std::{path::PathBuf, sync::OnceLock};
 use ureq::tls::{ClientCert, PemItem, PrivateKey, RootCerts, TlsConfig, parse_pem};
@@ -21,6 +21,13 @@ impl Global {
     pub fn credentials(&self) -> Result<Credentials, Failure> {
         let needed = || Failure::Usage(format!("{} needs --certs DIR, a directory with the cluster's ca.crt", self.at));
         let certs = self.at.starts_with("https://").then(|| self.certs_of_client().ok_or_else(needed)).transpose()?;
+        let may_be_clear = self.clear_password || (self.certs.is_none() && proxy::is_here(&self.at));
+        if self.user.is_some() && self.at.starts_with("http://") && !may_be_clear {
+            return Err(Failure::Usage(
+                "--user would send its password unencrypted; use https:// in --at, or allow that with --clear-password"
+                    .into(),
+            ));
+        }
         let login = |user: &String| Ok::<_, Failure>(Login { user: user.clone(), password: password(user)? });
         Ok(Credentials::load(certs.as_deref(), self.user.as_ref().map(login).transpose()?)?)
     }

@@ -24,9 +24,15 @@ pub fn bytes(source: impl Read, bytes_max: usize) -> io::Result<Vec<u8>> {
 }
 
 pub fn text(source: impl Read, bytes_max: usize) -> io::Result<String> {
-    let decoded = kula_records::decoded(Box::new(BufReader::new(source)))?;
-    String::from_utf8(bytes(decoded, bytes_max)?).map_err(|error| {
-        let line = error.as_bytes()[..error.utf8_error().valid_up_to()].split(|byte| *byte == b'\n').count();
-        io::Error::new(io::ErrorKind::InvalidData, format!("line {line} is not UTF-8"))
-    })
+    let mut text = Vec::new();
+    let read = kula_records::decoded(Box::new(BufReader::new(source)), None)?
+        .take(bytes_max as u64 + 1)
+        .read_to_end(&mut text);
+    read.map_err(|error| match error.kind() {
+        io::ErrorKind::InvalidData => {
+            io::Error::new(error.kind(), format!("line {} is {error}", text.split(|byte| *byte == b'\n').count()))
+        }
+        _ => error,
+    })?;
+    String::from_utf8(bytes(&text[..], bytes_max)?).map_err(io::Error::other)
 }

@@ -125,32 +125,32 @@ fn a_staging_copy_that_backs_up_into_the_store_of_production_is_kept_apart() {
         pruned.contains("backups kept: 3") && pruned.contains(&format!("{id} is left alone (backups: 2)")),
         "{pruned}"
     );
-    assert!(said(&new, "prune --keep-last 1 --from").contains("backups kept: 4"));
+    fails_with(&mut backup(&new, "prune --keep-last 1 --from", &store), &["K0760", "--cluster", &id]);
     assert!(said(&production, "prune --keep-last 2 --from").contains("backups kept: 4"));
     let pruned = json_of(&mut backup(&production, &format!("prune --keep-last 1 --cluster {id} --from"), &store));
-    let removed = said(&production, &format!("remove {} --from", pruned["kept"][1].as_str().unwrap()));
-    assert!(removed.contains("was the last restorable backup") && removed.contains("backups kept: 2"), "{removed}");
+    let remove = format!("remove {}", pruned["kept"][1].as_str().unwrap());
+    fails_with(&mut backup(&production, &format!("{remove} --from"), &store), &["last restorable", "--accept-loss"]);
+    assert!(said(&production, &format!("{remove} --accept-loss --from")).contains("backups kept: 2"));
 }
 
 #[test]
-fn an_old_stray_backup_stops_no_restore_and_no_prune_guesses_its_cluster() {
+fn one_stray_backup_makes_no_restore_and_no_prune_guess_its_cluster() {
     let sandboxes = ["stray_production", "stray_staging", "stray_new"].map(Sandbox::new);
     let [production, staging] = [0, 1].map(|at| Node::start(&sandboxes[at], &[]));
     let (store, absent) = (store_in(&sandboxes[0]), Client::new(&sandboxes[2].address));
     let said = |node: &Client, line: &str| succeeds(&mut backup(node, line, &store));
     fill(&production);
-    for (node, kept) in [(&production, 1), (&staging, 2), (&production, 3), (&production, 4)] {
-        said(node, "create --to");
-        let pruned = said(&absent, "prune --keep-last 1 --dry-run --from");
-        assert!(pruned.contains(&format!("backups kept: {kept}")), "{pruned}");
-    }
-    let own = format!("{store}-own");
-    (0..2).for_each(|_| _ = succeeds(&mut backup(&production, "create --to", &own)));
-    for (node, kept) in [(&*staging, 2), (&absent, 1)] {
-        let pruned = succeeds(&mut backup(node, "prune --keep-last 1 --from", &own));
-        assert!(pruned.contains(&format!("backups kept: {kept}")), "{pruned}");
-    }
+    let id = json_of(&mut backup(&production, "create --to", &store))["cluster_id"].as_str().unwrap()[..8].to_owned();
+    said(&production, "create --to");
+    fails_with(&mut backup(&staging, "prune --keep-last 1 --from", &store), &["K0760", "--cluster", &id]);
+    assert!(said(&absent, "prune --keep-last 1 --from").contains("backups kept: 1"));
+
+    staging.make_table("shop", "t", "lww");
+    write(&staging, "PUT", "/kv/shop/t/1", &[], "staging");
+    said(&staging, "create --to");
+    fails_with(&mut backup(&absent, "prune --keep-last 1 --from", &store), &["K0760", "--cluster", &id]);
     let new = Node::start(&sandboxes[2], &[]);
-    assert!(said(&new, "restore --from").contains("another cluster"));
+    fails_with(&mut backup(&new, "restore --from", &store), &["K0760", "--cluster", &id]);
+    said(&new, &format!("restore --cluster {id} --from"));
     assert_eq!(count(&new, "t"), KEYS);
 }

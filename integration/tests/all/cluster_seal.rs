@@ -149,7 +149,8 @@ fn an_import_goes_on_after_the_seal_has_passed_its_beginning() {
     node.make_table("shop", "lww", "lww");
     node.remove_grace("shop.lww");
     let arguments = ["--at", &node.url(), "import", "-", "-t", "shop.lww", "--format", "jsonl", "--key", "id"];
-    let mut import = Command::new(kula).args(arguments).stdin(Stdio::piped()).spawn().unwrap();
+    let mut import =
+        Command::new(kula).args(arguments).arg("--allow-duplicates").stdin(Stdio::piped()).spawn().unwrap();
     let mut input = import.stdin.take().unwrap();
     (0..sized(1_000, 5_000)).for_each(|number| writeln!(input, r#"{{"id":"k{number}","version":"first"}}"#).unwrap());
     wait_for("the import to begin", HANG, || node.get("/kv/shop/lww/k0").status == 200);

@@ -48,7 +48,10 @@ fn the_sample_is_imported_as_columns_and_read_through_every_door() {
     fs::write(&file, sample.unwrap() + twice).unwrap();
     let file = file.to_str().unwrap();
 
-    let imported = summary(&node, &["import", file, "--key", "Package", "--columns", "--verify"]);
+    let imported = summary(
+        &node,
+        &["import", file, "--key", "Package", "--columns", "--verify", "--replace", "--allow-duplicates"],
+    );
     let read_back = imported["read_back"].as_array().unwrap();
     assert!(read_back.len() == 3 && read_back.iter().all(|read| read["digest"] == imported["digest"]), "{imported}");
     let select = "SELECT version, installed_size, old_field FROM demo.packages WHERE package = 'twice'";

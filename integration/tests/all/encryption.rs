@@ -34,6 +34,7 @@ const MARK: &str = "canary";
 fn master_key(sandbox: &Sandbox, byte: u8) -> String {
     let path = sandbox.directory.join(format!("master{byte}.key"));
     fs::write(&path, format!("{byte:02x}").repeat(32) + "\n").unwrap();
+    fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
     format!("file:{}", path.display())
 }
 
@@ -413,6 +414,11 @@ fn a_conversion_spoils_nothing_of_the_operator_and_its_advice_on_a_linked_commit
     let kept = ["lost+found/1", "keys/master.key", "keys/next.key", ".snapshot/hourly"];
     kept.iter().for_each(|name| fs::write(data.join(name), "ab".repeat(32)).unwrap());
     let key = format!("file:{}", data.join("keys/master.key").display());
+    let set_mode = |mode| fs::set_permissions(data.join("keys/master.key"), fs::Permissions::from_mode(mode)).unwrap();
+    set_mode(0o644);
+    let (_, refusal) = refused(sandbox.command(&["--set", &format!("encryption.key={key}")]));
+    assert!(refusal.contains("K0631") && refusal.contains("(mode 644); chmod 600"), "{refusal}");
+    set_mode(0o600);
     assert!(succeeds(encrypt(&data, &key).arg("--allow-new")).contains("nothing to encrypt"));
     let move_log_out = || {
         fs::rename(data.join("commitlog"), &log).unwrap();

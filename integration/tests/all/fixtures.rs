@@ -43,7 +43,9 @@ fn unpack(commit: &str, directory: &Path) -> Vec<Read> {
 /// The setting that opens the directories of a fixture; None if they are not encrypted.
 fn key_setting(home: &Path) -> Option<String> {
     let key = home.join("master.key");
-    key.exists().then(|| format!("encryption.key=file:{}", key.display()))
+    std::fs::set_permissions(&key, std::os::unix::fs::PermissionsExt::from_mode(0o600))
+        .ok()
+        .map(|()| format!("encryption.key=file:{}", key.display()))
 }
 
 fn recorded(file: &Path) -> Vec<Read> {

@@ -161,7 +161,7 @@ fn the_rows_that_an_import_has_replaced_are_no_tombstones_and_deleted_ones_are()
         let rest = if is_wide { "WHERE k = 99" } else { "" };
         let read = || send(&session, &format!("SELECT * FROM shop.{table} {rest}"), Consistency::One);
         for step in ["flush", "compact"] {
-            succeeds(kula(&node, &format!("import -t shop.{table} --verify")).arg(&file));
+            succeeds(kula(&node, &format!("import -t shop.{table} --verify --replace")).arg(&file));
             assert_eq!(read().unwrap(), "", "{table}");
             succeeds(&mut kula(&node, step));
             assert_eq!(read().unwrap(), "", "{table} after {step}");

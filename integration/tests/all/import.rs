@@ -21,9 +21,14 @@ fn stanza_count() -> usize {
 /// Packages that the index lists twice, the second time with another version.
 const TWICE: usize = 100;
 
+/// Blank lines, behind which an import meets a faulty record only after its first writes.
+fn padding() -> String {
+    format!("{}\n", " ".repeat(1 << 10)).repeat(4 << 10)
+}
+
 /// A package index; the names of its first stanzas come again at its end.
 fn index(stanzas: usize) -> String {
-    let mut text = String::new();
+    let mut text = padding();
     for number in 0..stanzas + TWICE {
         let (name, version) = (number % stanzas, number / stanzas + 1);
         text.push_str(&format!("Package: pack-{name}\nVersion: {version}.0-{number}\nDescription: number {number}\n"));
@@ -104,7 +109,10 @@ fn an_import_survives_a_node_and_itself_and_its_export_changes_nothing() {
     // The importer is killed once it has saved a state. A bad line keeps it from finishing first, however late the kill comes.
     let whole = index(stanza_count());
     fs::write(&files.index, whole.replace(&format!("Package: pack-{}\n", stanza_count() - 1), "no field\n")).unwrap();
-    let mut killed = import(&first, &["--key", "Package"], &files.index).stdout(Stdio::null()).spawn().unwrap();
+    let mut killed = import(&first, &["--key", "Package", "--allow-duplicates"], &files.index)
+        .stdout(Stdio::null())
+        .spawn()
+        .unwrap();
     wait_for("a part to be imported", HANG, || files.state.exists());
     killed.kill().unwrap();
     killed.wait().unwrap();
@@ -114,7 +122,7 @@ fn an_import_survives_a_node_and_itself_and_its_export_changes_nothing() {
 
     // The same command resumes the import; meanwhile a node is killed.
     let began = Instant::now();
-    let resumed = import(&first, &["--key", "Package"], &files.index)
+    let resumed = import(&first, &["--key", "Package", "--allow-duplicates"], &files.index)
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
@@ -129,12 +137,16 @@ fn an_import_survives_a_node_and_itself_and_its_export_changes_nothing() {
     assert!(!files.state.exists(), "nothing is left to go on from");
 
     // All records are there while n2 is down, and after its return.
-    let two = import(&first, &["--key", "Package", "--verify"], &files.index).output().unwrap();
+    let two = import(&first, &["--key", "Package", "--allow-duplicates", "--verify"], &files.index).output().unwrap();
     assert_eq!(two.status.code(), Some(3), "n2 was not read through: {}", said(&two));
     assert!(said(&two).contains("K0907"), "{}", said(&two));
     cluster.restart(2);
     cluster.wait_linked();
-    let all = summary(&import(cluster.node(3), &["--key", "Package", "--verify"], &files.index).output().unwrap());
+    let all = summary(
+        &import(cluster.node(3), &["--key", "Package", "--allow-duplicates", "--verify"], &files.index)
+            .output()
+            .unwrap(),
+    );
     assert_read_back(&all, 3);
     assert_eq!(all["digest"], summary_of_resumed["digest"]);
     cluster.wait_drained(HANG);
@@ -162,7 +174,7 @@ fn a_resumed_import_leaves_what_was_written_meanwhile() {
     let sandbox = Sandbox::new("import_resumed");
     let node = Node::start(&sandbox, &[]);
     let file = sandbox.directory.join("orders.csv");
-    fs::write(&file, "id,n\n1,a\n2\n3,c\n4,d\n").unwrap();
+    fs::write(&file, format!("id,n\n{}1,a\n2\n3,c\n4,d\n", padding())).unwrap();
     let run = |words: &[&str]| said(&node.kula(&[&["import", file.to_str().unwrap(), "--key", "id"], words].concat()));
     assert!(run(&[]).contains("K0901"));
     assert!(node.kula(&["put", "3", "newer", "-t", "demo.packages"]).status.success());
@@ -196,10 +208,13 @@ fn what_cannot_be_imported_is_told_by_its_line() {
     expect(run(&["--key", "id"], mixed), 1, &named);
     expect(run(&["--key", "id", "--columns", "-t", "demo.mixed"], mixed), 1, &named);
     expect(run(&["--key", "id"], "id,n\n1,a\n2\n3,c\n"), 1, &["K0901", "line 3", "--skip-bad"]);
-    // Records before the fault are stored. Once the file is corrected, the import resumes there.
-    expect(run(&["--key", "id"], "id,n\n1,a\n2,z\n3,c\n"), 0, &["resuming: 1 record", "imported 3 records"]);
-    expect(run(&["--key", "id"], "id,n\n1,a\n2\n"), 1, &["K0901"]);
-    expect(run(&["--key", "id"], "id,n\n1,other\n"), 0, &["beginning at the beginning", "imported 1 record,"]);
+    expect(node.kula(&["get", "3", "-t", "demo.packages"]), 1, &[]);
+    // Records before a late fault are stored. Once the file is corrected, the import resumes there.
+    let late = |records: &str| run(&["--key", "id"], &format!("id,n\n{}{records}", padding()));
+    expect(late("1,a\n2\n3,c\n"), 1, &["K0901"]);
+    expect(late("1,a\n2,z\n3,c\n"), 0, &["resuming: 1 record", "imported 3 records"]);
+    expect(late("1,a\n2\n"), 1, &["K0901"]);
+    expect(late("1,other\n"), 0, &["beginning at the beginning", "imported 1 record,"]);
     expect(
         run(&["--key", "id", "--skip-bad", "1"], "id,n\n1\n3,d\n"),
         0,
@@ -228,7 +243,7 @@ fn what_cannot_be_imported_is_told_by_its_line() {
         child.wait_with_output().unwrap()
     };
     expect(
-        pipe(&[], "{\"id\":\"a\",\"n\":1}\n{\"id\":\"b\"}\n{\"id\":\"a\",\"n\":2}\n"),
+        pipe(&["--allow-duplicates"], "{\"id\":\"a\",\"n\":1}\n{\"id\":\"b\"}\n{\"id\":\"a\",\"n\":2}\n"),
         0,
         &["imported 3 records, 2 distinct keys"],
     );
@@ -288,7 +303,7 @@ fn siblings_and_lifetimes_come_back(node: &Node<'_>, file: &str) {
 }
 
 #[test]
-fn an_object_of_json_that_becomes_a_text_key_gets_a_note() {
+fn an_object_of_json_that_would_become_a_text_key_is_refused() {
     let sandbox = Sandbox::new("import_object_key");
     let node = Node::start(&sandbox, &[]);
     crate::columns::cql(&node)
@@ -303,9 +318,9 @@ fn an_object_of_json_that_becomes_a_text_key_gets_a_note() {
     ] {
         let file = sandbox.directory.join(name);
         fs::write(&file, format!("{records}\n")).unwrap();
-        let notes = summary(&import(&node, &["-t", "kv.items"], &file).output().unwrap())["notes"].take();
-        let named = notes.as_array().unwrap().iter().find_map(|it| it.as_str()?.split_once(": an object or array"));
-        assert_eq!(named.map(|(place, _)| place.to_owned()), column.map(|it| format!("line 1: {it}")), "{name}");
+        let output = import(&node, &["-t", "kv.items"], &file).output().unwrap();
+        let is_named = column.is_none_or(|it| said(&output).contains(&format!("line 1: {it}: an object or array")));
+        assert!(is_named && output.status.success() == column.is_none(), "{name}: {}", said(&output));
     }
 }
 

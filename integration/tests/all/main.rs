@@ -1,6 +1,7 @@
 //! Black-box tests: the binary as users get it, over HTTP and the command line. One test binary.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "these are tests, helpers included")]
 
+mod access_ends;
 mod access_log;
 mod backup;
 mod backup_damage;

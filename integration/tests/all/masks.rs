@@ -72,7 +72,9 @@ fn a_role_without_unmask_learns_no_clear_value() {
     }
     assert!(succeeds(&mut as_clerk("get key")).contains("secret"));
 
-    for text in ["GRANT UNMASK ON crm.by_note TO clerk", "USE crm; REVOKE SELECT ON TABLE by_note FROM clerk"] {
+    let vain = "USE crm; REVOKE SELECT ON TABLE by_note FROM clerk";
+    fails_with(&mut with_statement(cluster.kula("cql"), vain), &["removes no grant", "SELECT on everything"]);
+    for text in ["GRANT UNMASK ON crm.by_note TO clerk", "USE crm; REVOKE UNMASK ON TABLE by_note FROM clerk"] {
         let output = with_statement(cluster.kula("cql"), text).output().unwrap();
         let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         assert!(output.status.success() && said.contains("has the permissions of table crm.people"), "{text}: {said}");

@@ -211,7 +211,8 @@ fn ranges_without_a_replica_stop_no_other_table_and_the_same_command_takes_them_
     assert_eq!((json_of(&mut copy())["by_table"][0]["written"].as_u64(), copied()), (Some(ROWS), ROWS));
 }
 
-/// A way to a node's CQL port, and the number of bytes that the node has sent through it.
+/// A way to a node's CQL port, and the number of bytes that the node has sent through it. Like Cassandra, the node seems to
+/// have no function for the timestamp of a row.
 fn counted(node: &str) -> (SocketAddr, Arc<AtomicUsize>) {
     let (listener, sent, node) =
         (TcpListener::bind((node, 0)).unwrap(), Arc::new(AtomicUsize::new(0)), node.to_owned());
@@ -227,6 +228,9 @@ fn counted(node: &str) -> (SocketAddr, Arc<AtomicUsize>) {
                 std::thread::spawn(move || {
                     while let Ok(read @ 1..) = from.read(&mut buffer) {
                         count.fetch_add(read * counts, Ordering::Relaxed);
+                        if let Some(at) = buffer[..read].windows(13).position(|it| it == b"row_writetime") {
+                            buffer[at] = b'n';
+                        }
                         to.write_all(&buffer[..read]).ok();
                     }
                     to.shutdown(Shutdown::Both).ok();
@@ -265,7 +269,7 @@ fn static_columns_and_long_keys_are_read_once_for_a_partition() {
 }
 
 #[test]
-fn check_prints_the_copy_that_works_and_a_stated_ttl_takes_the_place_of_a_counted_guess() {
+fn check_prints_the_copy_that_works_and_a_hidden_ttl_must_be_stated() {
     let (old, new) = (Sandbox::new("migrate_check_old"), Sandbox::new("migrate_check_new"));
     let (source, target) = (Node::start(&old, &[]), Node::start(&new, &[]));
     let (there, here) = (cql(&source), cql(&target));
@@ -278,19 +282,23 @@ fn check_prints_the_copy_that_works_and_a_stated_ttl_takes_the_place_of_a_counte
             CREATE TABLE shop.kept (k int PRIMARY KEY); INSERT INTO shop.kept (k) VALUES (1); INSERT INTO shop.seen (k) VALUES (1)"
         ),
     );
-    let from = |line: &str| migrate(&target, &new, &format!("{line} --from {}", old.address));
+    let (address, _) = counted(&old.address.to_string());
+    let from = |line: &str| migrate(&target, &new, &format!("{line} --from {address}"));
     let (code, checked) = run(&mut from("check"));
     assert!(code == Some(1) && checked.contains("stops a copy  table clash cannot be copied"), "{checked}");
     fails_with(&mut from("copy"), &["K0921", "table clash cannot be copied"]);
     fails_with(&mut from("copy --table seen --row-ttl sen=1"), &["K0921", "table sen"]);
-    succeeds(&mut from("check --table kept --table seen"));
+    fails_with(&mut from("copy --table seen"), &["K0921", "--row-ttl seen="]);
+    assert!(here.rows("SELECT * FROM shop.seen").unwrap_or_default().is_empty());
+    succeeds(&mut from("check --table kept --table seen --row-ttl none"));
 
     let printed = checked.lines().find_map(|line| line.strip_prefix("  kula ")).unwrap();
     let mut copy = Command::new(binary());
-    let copied = succeeds(copy.args(printed.split(' ')).args(["--row-ttl", "seen=2s"]).current_dir(&new.directory));
-    for line in
-        ["kept: 1 row with only a key, whose TTL is hidden; a copy gives them none", "table clash, which --table"]
-    {
+    let copied = succeeds(
+        copy.args(printed.replace("seen=TTL", "seen=2s").replace("=TTL", "=none").replace('\'', "").split(' '))
+            .current_dir(&new.directory),
+    );
+    for line in ["kept: 1 row with only a key", "table clash, which --table"] {
         assert!(copied.contains(line), "{copied}");
     }
     wait_for("the stated TTL", HANG, || here.rows("SELECT * FROM shop.seen").unwrap().is_empty());
@@ -298,14 +306,13 @@ fn check_prints_the_copy_that_works_and_a_stated_ttl_takes_the_place_of_a_counte
 }
 
 #[test]
-fn a_file_carries_timestamps_ttls_and_counters_or_the_export_says_that_it_does_not() {
+fn a_file_carries_timestamps_ttls_and_counters() {
     let sandbox = Sandbox::new("migrate_files");
     let node = Node::start(&sandbox, &[]);
     let cql = cql(&node);
     script(&cql, SHOP);
     let in_sandbox = |line: &str| succeeds(kula(&node, line).current_dir(&sandbox.directory));
     let (before, plain) = (shown(&cql), in_sandbox("export plain.jsonl -t shop.t"));
-    assert!(plain.contains("no write times, and lacks the TTLs of 1 row"), "{plain}");
     for format in ["jsonl", "csv"] {
         let exported = in_sandbox(&format!("export t.{format} -t shop.t --timestamps"));
         assert_eq!(exported.lines().nth(1), plain.lines().nth(1), "the digest is that of the values");
@@ -317,6 +324,10 @@ fn a_file_carries_timestamps_ttls_and_counters_or_the_export_says_that_it_does_n
             assert_eq!(shown(&cql), before, "{format}");
         }
     }
+    script(&cql, "TRUNCATE shop.t");
+    in_sandbox("import plain.jsonl -t shop.t --verify");
+    let expiring = |rows: &[String]| rows.concat().matches("89...").count();
+    assert!(expiring(&before) > 0 && expiring(&shown(&cql)) == expiring(&before), "{:?}", shown(&cql));
     script(
         &cql,
         "CREATE TABLE shop.e (k int PRIMARY KEY, i int); INSERT INTO shop.e (k, i) VALUES (1, blobAsInt(0x)) USING TIMESTAMP 7",

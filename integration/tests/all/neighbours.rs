@@ -96,12 +96,12 @@ fn a_blocked_partition_refuses_every_request_by_key_and_no_other() {
     let (seven, ann) = (token("shop.t"), token("web.carts"));
     assert_eq!(session.rows("SELECT token(k) FROM shop.t").unwrap(), [[seven.as_str()]]);
     let denied = format!("shop.t:{seven},shop.hits:{seven},web.carts:{ann}");
-    let set = format!("config set guardrails.partition_denylist={denied},shop.typo:1,shop.typo:2,shpo.t:1");
-    let output = kula(&node, &set).output().unwrap();
-    let warnings = String::from_utf8(output.stderr).unwrap();
-    assert!(output.status.success(), "{warnings}");
-    let unknown = Vec::from_iter(warnings.lines().filter_map(|line| line.split(" names ").nth(1)?.split(',').next()));
-    assert_eq!(unknown, ["shop.typo", "shpo.t"], "{warnings}");
+    let set = |more: &str| kula(&node, &format!("config set guardrails.partition_denylist={denied}{more}"));
+    for table in ["shop.typo", "shpo.t"] {
+        fails_with(&mut set(&format!(",{table}:1")), &[table, "does not exist"]);
+    }
+    session.query("SELECT * FROM shop.t WHERE k = 7").unwrap();
+    succeeds(&mut set(""));
     let send = |text: &str, consistency| {
         session.run(async |client| client.query(text, &Options { consistency, ..Options::default() }).await)
     };

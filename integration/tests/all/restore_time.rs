@@ -320,8 +320,11 @@ fn only_a_superuser_follows_and_the_roles_are_those_of_the_time() {
     wait_for("the archive", HANG, || newest(&command) > Some(dropped));
     assert!(old.log(1).contains("FOLLOW THE ARCHIVE") && !old.log(1).contains("restorable"));
     assert_nowhere(&old.0.directory.join("store"), "annabel");
-    succeeds(&mut command_at(&new, &format!("restore --time {asked} --from")));
+    succeeds(&mut command_at(&new, &format!("restore --time {asked} --old-access --from")));
     succeeds(&mut as_annabel(new.kula("put key value")));
+    let limited = Secure::up("time_roles_limited", 1);
+    assert!(succeeds(&mut command_at(&limited, &format!("restore --time {asked} --from"))).contains("annabel"));
+    fails_with(&mut as_annabel(limited.kula("put key value")), &["K0151"]);
 }
 
 #[test]

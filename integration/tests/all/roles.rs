@@ -243,7 +243,9 @@ fn every_statement_needs_its_permission_when_it_runs() {
     refused(ann.execute(&a, &["7"]), ErrorKind::Unauthorized, "shop.a");
 
     all(&[&format!("ALTER ROLE ann WITH PASSWORD = '{}'", password("new"))]);
-    refused(ann.query("ALTER ROLE ann WITH PASSWORD = 'of the thief'"), ErrorKind::Invalid, "connect again");
+    refused(ann.query("ALTER ROLE ann WITH PASSWORD = 'of the thief'"), ErrorKind::BadCredentials, "K0151");
+    assert!(ann.query("LIST ROLES").is_err_and(|error| error.kind().is_none()), "the connection has ended");
+    let ann = cql(&cluster, Some(("ann", &password("new"))), Version::V5).unwrap();
 
     all(&["ALTER ROLE ann WITH OPTIONS = {'bytes_per_second': 1}"]);
     assert_eq!(ann.rows("LIST ROLES").unwrap(), [["ann", "false", "true", "{'bytes_per_second': '1'}", "ALL"]]);
@@ -317,7 +319,7 @@ fn a_role_creates_no_table_at_a_node_that_may_not_know_all_tables() {
 }
 
 #[test]
-fn traces_need_a_permission_a_vain_revocation_warns_and_a_dropped_role_loses_its_connection() {
+fn traces_need_a_permission_a_vain_revocation_fails_and_a_dropped_role_loses_its_connection() {
     let cluster = Secure::up("roles_small", 1);
     set_password(&cluster, "create ann", &password("ann"));
     let mut ann = cql(&cluster, Some(("ann", &password("ann"))), Version::V5).unwrap();
@@ -327,8 +329,7 @@ fn traces_need_a_permission_a_vain_revocation_warns_and_a_dropped_role_loses_its
     succeeds(&mut cluster.kula("grant SELECT on all keyspaces to ann"));
     assert!(ann.query("SELECT key FROM system.local").unwrap().tracing_id.is_some());
 
-    let (code, said) = run(&mut cluster.kula("revoke SELECT on table kv.default from ann"));
-    assert!(code == Some(0) && said.contains("warning: ann still has this"), "{said}");
+    fails_with(&mut cluster.kula("revoke SELECT on table kv.default from ann"), &["SELECT on all keyspaces"]);
 
     let heartbeat = || ann.run(async |client| client.request(Request::Options).await.map(|answer| answer.message));
     assert!(matches!(heartbeat(), Ok(Message::Supported(_))));
@@ -520,7 +521,10 @@ fn a_role_of_any_name_is_reached_by_each_command_and_is_named_in_its_warning() {
             kula(line);
         }
         let said = kula("revoke SELECT on kv.default from");
-        assert!(said.contains(&format!("warning: '{}' still has this", name.replace('\'', r"'\''"))), "{said}");
+        assert!(
+            said.contains(&format!("warning: '{}' still has SELECT on keyspace kv", name.replace('\'', r"'\''"))),
+            "{said}"
+        );
         let shown: Value = serde_json::from_str(&kula("--output json role show")).unwrap();
         assert_eq!(shown["name"], name);
         kula("--yes role drop");

@@ -64,10 +64,12 @@ fn a_command_through_a_tunnel_never_uses_the_cluster_on_the_near_side() {
 }
 
 #[test]
-fn the_shell_says_that_its_cluster_is_unchecked_if_only_cql_answers() {
+fn the_shell_needs_its_node_named_if_only_cql_answers() {
     let sandbox = Sandbox::new("tunnel_no_http");
     let _node = Node::start(&sandbox, &[]);
     let at = format!("--at=http://{}:7099", sandbox.address);
-    let output = program().args([&at, "cql", "-e", "SELECT key FROM system.local"]).output().unwrap();
-    assert!(output.status.success() && said(&output).contains("unchecked"), "{}", said(&output));
+    let shell = |node: &[&str]| program().args([&at, "cql", "-e", "SELECT key FROM system.local"]).args(node).output();
+    let output = shell(&[]).unwrap();
+    assert!(!output.status.success() && said(&output).contains("names the node"), "{}", said(&output));
+    assert!(shell(&[&sandbox.address]).unwrap().status.success());
 }

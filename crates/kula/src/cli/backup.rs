@@ -120,6 +120,9 @@ pub enum Backup {
         /// Restore a backup that may lack acknowledged writes
         #[arg(long)]
         accept_loss: bool,
+        /// Restore the roles, masks and audits as they were, although the store shows that access was taken away later
+        #[arg(long, conflicts_with = "table")]
+        old_access: bool,
         /// Verify the backup only once the restore meets damage. One table, or a time, is always verified first
         #[arg(long)]
         skip_verify: bool,

@@ -24,6 +24,9 @@ pub struct Cql {
     /// Run the statements of this file and end; - reads standard input
     #[arg(short, long, value_name = "FILE")]
     pub file: Option<PathBuf>,
+    /// The encoding of files without a byte order mark, such as windows-1252 [default: UTF-8]
+    #[arg(long, value_name = "NAME")]
+    pub encoding: Option<kula_records::TextEncoding>,
     /// Begin in this keyspace, as after USE
     #[arg(short, long, value_name = "KEYSPACE")]
     pub keyspace: Option<String>,

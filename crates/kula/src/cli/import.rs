@@ -77,7 +77,7 @@ impl From<InputFormat> for (Format, Dialect) {
     apt-cache dumpavail | kula import - --format deb822 --key Package\n  \
     kula import orders.csv --key order_id -t shop.orders   (kula table create shop.orders)\n  \
     kula import backup.jsonl -t shop.orders                what kula export wrote needs no --key\n\n\
-    Two records with the same key: the later one stays. More: docs/develop/import.md")]
+    A file with two readings is refused, and the error names the option that decides. More: docs/develop/import.md")]
 pub struct Import {
     /// The file; - reads standard input, which cannot be resumed
     #[arg(value_name = "FILE|-")]
@@ -118,10 +118,16 @@ pub struct Import {
 
 #[derive(Args, Debug)]
 pub struct FileConventions {
-    /// Write only the file's columns; a row's other columns keep their values
+    /// Replace whole rows, so that the columns which a record lacks become null [default: they keep their values]
+    #[arg(long, conflicts_with = "update")]
+    replace: bool,
+    /// In a compact table, also take a record that has only a key: it clears the file's columns
     #[arg(long)]
     update: bool,
-    /// The file's encoding, such as windows-1252 or shift_jis [default: UTF-8 or UTF-16]
+    /// Of two records with one key and other values, let the later one win
+    #[arg(long)]
+    allow_duplicates: bool,
+    /// The file's encoding, such as windows-1252 or shift_jis [default: what its byte order mark says, or UTF-8]
     #[arg(long, value_name = "NAME")]
     encoding: Option<TextEncoding>,
     /// The columns of a csv that has no header; an empty name leaves its column out
@@ -142,12 +148,18 @@ pub struct FileConventions {
     /// Store the apostrophe in a cell such as "'=1+1", which an export writes so that spreadsheets do not compute it
     #[arg(long)]
     keep_apostrophes: bool,
+    /// Remove that apostrophe, also if the file does not show that an export has written it
+    #[arg(long, conflicts_with = "keep_apostrophes")]
+    remove_apostrophes: bool,
     /// A cell that stands for null, such as NA, in place of the empty one; with its quotes if it has any. May be given several times
     #[arg(long = "null", value_name = "TEXT", allow_hyphen_values = true)]
     nulls: Vec<String>,
     /// The zone of timestamps that name none or only an abbreviation, such as Europe/Berlin or +05:30 [default: UTC]
     #[arg(long, value_name = "ZONE", allow_hyphen_values = true)]
     time_zone: Option<Zone>,
+    /// The instant of a time that the zone's clocks show twice or skip when they change
+    #[arg(long, value_name = "WHICH", value_parser = ["earlier", "later"])]
+    ambiguous_time: Option<String>,
     /// The unit of timestamps that are numbers [default: ms]
     #[arg(long, value_name = "UNIT", value_parser = ["s", "ms", "us", "ns"])]
     epoch: Option<String>,
@@ -168,14 +180,17 @@ pub struct FileConventions {
 impl FileConventions {
     pub fn apply_to(&self, conventions: &mut Conventions) {
         let unit = |unit: &String| -> Option<Duration> { humantime::parse_duration(&format!("1{unit}")).ok() };
-        conventions.is_partial = self.update;
+        conventions.replaces = (self.replace || self.update).then_some(self.replace);
+        conventions.allows_duplicates = self.allow_duplicates;
+        conventions.takes_later_time = self.ambiguous_time.as_ref().map(|which| which == "later");
         conventions.encoding = self.encoding;
         conventions.names = self.names.iter().map(|name| name.trim().to_owned()).collect();
         conventions.skipped_lines = self.skip_lines;
         conventions.delimiter = self.delimiter;
         conventions.has_quotes = self.quote.as_ref().map(|kind| kind != "none");
         conventions.has_escapes = self.escapes.as_ref().map(|kind| kind != "none");
-        conventions.keeps_apostrophes = self.keep_apostrophes;
+        conventions.keeps_apostrophes =
+            (self.keep_apostrophes || self.remove_apostrophes).then_some(self.keep_apostrophes);
         conventions.nulls.clone_from(&self.nulls);
         conventions.time_zone.clone_from(&self.time_zone);
         conventions.epoch_unit = self.epoch.as_ref().and_then(unit);
@@ -199,13 +214,13 @@ fn delimiter(text: &str) -> Result<u8, &'static str> {
 /// Records come in the ring's order. The file appears when it is whole, or not at all. Importing an export changes
 /// nothing. Without --key the key stands first, in a field of its own called _key, which an import takes out again; so
 /// any table can be written as jsonl, whatever its values are. With --key FIELD nothing is added, and every record must
-/// hold its key in that field. Of a table with columns each row is a record, and nothing is added.
+/// hold its key in that field. Of a table with columns each row is a record, with a field _cells if it has TTLs.
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:\n  \
     kula export packages.jsonl                                     the table demo.packages\n  \
     kula export packages.deb822 --key Package                      one stanza a record\n  \
     kula export - -t shop.orders --format csv --key order_id | head\n\n\
-    csv and deb822 hold text only: numbers would come back as text, and the summary says how many. More: docs/develop/export.md")]
+    The export stops at a record that an import would not give back. More: docs/develop/export.md")]
 pub struct Export {
     /// The file; - writes to standard output
     #[arg(value_name = "FILE|-")]
@@ -213,7 +228,7 @@ pub struct Export {
     /// Keyspace and table
     #[arg(short, long, value_name = "KEYSPACE.TABLE", default_value = "demo.packages")]
     pub table: String,
-    /// How the file holds the records [default: what its name ends in, else jsonl]
+    /// How the file holds the records [default: what its name ends in, and jsonl without an extension]
     #[arg(long, value_name = "FORMAT")]
     pub format: Option<FormatName>,
     /// The field that holds the key already; without it a field _key is written first
@@ -225,9 +240,15 @@ pub struct Export {
     /// Of several siblings the newest alone; without it jsonl holds all of them, and other formats refuse such a key
     #[arg(long)]
     pub newest: bool,
-    /// Write the timestamp and expiry of each cell too, which an import then keeps; for tables with columns
+    /// Write the timestamp of each cell too, which an import then keeps; for tables with columns
     #[arg(long)]
     pub timestamps: bool,
+    /// In a csv, write text such as =1+1 as it is stored, so that a spreadsheet computes it [default: behind an apostrophe]
+    #[arg(long)]
+    pub keep_formulas: bool,
+    /// Go on at records that would lose their expiry or the types of their JSON, or are too large for an import
+    #[arg(long)]
+    pub accept_loss: bool,
     /// The address for CQL, which a table with columns needs; only it and --at are then used [default: the nodes' own]
     #[arg(long, value_name = "HOST[:PORT]")]
     pub cql: Option<String>,

@@ -9,7 +9,7 @@ use std::{path::PathBuf, time::Duration};
 
 #[derive(Subcommand, Debug)]
 pub enum Migrate {
-    /// Say what would stop a copy, what it would leave out or guess, and which copy command works. Changes nothing
+    /// Say what would stop a copy, what it would leave out, and which copy command works. Changes nothing
     Check {
         /// Nodes of Cassandra or ScyllaDB, in one data centre
         #[arg(long, value_name = "HOST[:PORT],..", required = true, value_delimiter = ',')]
@@ -24,6 +24,8 @@ pub enum Migrate {
         #[arg(long)]
         unmasked: bool,
         #[command(flatten)]
+        ttls: HiddenTtls,
+        #[command(flatten)]
         clusters: Clusters,
     },
     /// Copy the schema and the data of a keyspace, with timestamps, TTLs and counters. Resumes after an interruption
@@ -36,6 +38,12 @@ pub enum Migrate {
         /// Also copy all roles with their passwords, memberships and grants. Needs a superuser on both sides
         #[arg(long, conflicts_with = "to")]
         roles: bool,
+        /// Give this role its grants and members although its login, password or rights differ in Kula; may be given several times
+        #[arg(long = "accept-role", value_name = "ROLE", requires = "roles")]
+        accepted_roles: Vec<String>,
+        /// Leave this role out, with its grants and members; may be given several times
+        #[arg(long = "skip-role", value_name = "ROLE", requires = "roles")]
+        skipped_roles: Vec<String>,
     },
     /// Compare values, timestamps and expiries in both clusters, count every row, and name those that differ
     Verify {
@@ -85,14 +93,20 @@ pub struct Between {
     /// Take tables with masked columns: the source's role has UNMASK
     #[arg(long)]
     pub unmasked: bool,
-    /// The TTL with which rows were inserted, which CQL hides: seconds, a span such as 30d, or none. May be given for each table
-    #[arg(long = "row-ttl", value_name = "[TABLE=]TTL", value_parser = stated_ttl)]
-    pub row_ttls: Vec<StatedTtl>,
-    /// The TTL of collections, counted from the copy, where the source hides it. May be given for each table [default: they expire with the row's other cells]
-    #[arg(long = "collection-ttl", value_name = "[TABLE=]TTL", value_parser = stated_ttl)]
-    pub collection_ttls: Vec<StatedTtl>,
+    #[command(flatten)]
+    pub ttls: HiddenTtls,
     #[command(flatten)]
     pub clusters: Clusters,
+}
+
+#[derive(Args, Debug)]
+pub struct HiddenTtls {
+    /// The TTL with which rows were inserted, which CQL hides: seconds, a span such as 30d, none, or cells for that of each row's cells. May be given for each table
+    #[arg(long = "row-ttl", value_name = "[TABLE=]TTL", value_parser = stated_ttl)]
+    pub row_ttls: Vec<StatedTtl>,
+    /// The TTL of collections, counted from the copy, where the source hides it; or none or cells. May be given for each table
+    #[arg(long = "collection-ttl", value_name = "[TABLE=]TTL", value_parser = stated_ttl)]
+    pub collection_ttls: Vec<StatedTtl>,
 }
 
 #[derive(Args, Debug)]
@@ -130,8 +144,9 @@ fn stated_ttl(text: &str) -> Result<StatedTtl, &'static str> {
         || humantime::parse_duration(ttl).ok().filter(|span| span.subsec_nanos() == 0)?.as_secs().try_into().ok();
     let seconds = if ttl.eq_ignore_ascii_case("none") { Some(0) } else { ttl.parse().ok().or_else(span) };
     let seconds = seconds.filter(|seconds| *seconds <= TTL_MAX);
+    let seconds = seconds.or(ttl.eq_ignore_ascii_case("cells").then_some(kula_migrate::rows::TTL_OF_CELLS));
     Ok(StatedTtl {
         table,
-        seconds: seconds.ok_or("a TTL is none or whole seconds up to 20 years, as in 3600 or sessions=30d")?,
+        seconds: seconds.ok_or("a TTL is none, cells, or whole seconds up to 20 years, as in 3600 or sessions=30d")?,
     })
 }

@@ -107,6 +107,9 @@ pub struct Global {
     /// Log in as this role, in place of a certificate; the password is KULA_PASSWORD, or is asked for
     #[arg(long, global = true, value_name = "ROLE")]
     pub user: Option<String>,
+    /// Send the password of --user to another machine although --at begins with http://
+    #[arg(long, global = true)]
+    pub clear_password: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

@@ -8,7 +8,6 @@ use crate::{
     streams,
 };
 use kula_types::Timestamp;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use std::collections::VecDeque;
 
@@ -84,7 +83,7 @@ fn path(Audit { table, role, since, until }: &Audit) -> Result<String, Failure> 
 }
 
 fn parameter(name: &str, value: &str) -> String {
-    format!("{name}={}&", utf8_percent_encode(value, NON_ALPHANUMERIC))
+    format!("{name}={}&", String::from_iter(form_urlencoded::byte_serialize(value.as_bytes())))
 }
 
 fn time(line: &Value) -> Option<&str> {

@@ -4,7 +4,7 @@
 use super::admin::changes_path;
 use crate::{
     cli::{Changes, Global, Output},
-    client::{Client, Failure},
+    client::{Client, Failure, with_query},
     commands::members::Members,
     exit::Verdict,
     print, streams,
@@ -25,9 +25,6 @@ use std::{
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// Failed attempts and stalled marks without progress between them, after which `--once` gives up.
 const ONCE_PATIENCE: u32 = 30;
-
-/// The characters that no whole cursor has.
-const RESERVED: &percent_encoding::AsciiSet = &percent_encoding::NON_ALPHANUMERIC.remove(b'-').remove(b'_');
 
 /// Stalled marks in a row, after which another node is tried. This one may be cut off from its peers.
 const STALLED_MARKS_MAX: u32 = 10;
@@ -153,9 +150,7 @@ fn drop_torn_line() -> io::Result<()> {
 
 impl Follower<'_> {
     fn open(&self, client: &Client) -> Result<BufReader<impl Read + use<>>, Failure> {
-        let encoded = |cursor: &String| percent_encoding::utf8_percent_encode(cursor, RESERVED).to_string();
-        let cursor = self.cursor.as_ref().map(|cursor| format!("&cursor={}", encoded(cursor)));
-        client.stream(&format!("{}{}", self.path, cursor.unwrap_or_default()), None)
+        client.stream(&with_query(&self.path, self.cursor.as_deref().map(|cursor| ("cursor", cursor))), None)
     }
 
     /// Prints a stream until it ends or its reader has gone.

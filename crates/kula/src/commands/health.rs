@@ -22,8 +22,9 @@ pub fn run(wanted: &Health, global: &Global) -> Result<Verdict, Failure> {
         },
         url => {
             // A login or a query is of no use here, and a failure would repeat it.
-            let address = url.rsplit_once('@').or(url.split_once("://")).map_or(url, |(_, address)| address);
-            address.split('?').next().unwrap_or_default().trim_end_matches('/').to_owned()
+            let uri = url.parse::<ureq::http::Uri>().unwrap_or_default();
+            let authority = uri.authority().map_or("", |authority| authority.as_str());
+            authority.rsplit('@').next().unwrap_or_default().to_owned()
         }
     };
     // The request holds no secret, and the certificate need not name this address.

@@ -3,11 +3,10 @@
 use super::tasks::list;
 use crate::{
     cli::{Global, OkToStop, Output},
-    client::{Client, Failure},
+    client::{Client, Failure, with_query},
     exit::Verdict,
 };
 use kula_operator::codes;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
 pub fn run(wanted: &OkToStop, global: &Global) -> Result<Verdict, Failure> {
@@ -34,10 +33,8 @@ pub fn run(wanted: &OkToStop, global: &Global) -> Result<Verdict, Failure> {
 }
 
 pub fn ask(client: &Client, nodes: &[String]) -> Result<Value, Failure> {
-    let query =
-        Vec::from_iter(nodes.iter().map(|node| format!("node={}", utf8_percent_encode(node, NON_ALPHANUMERIC))));
     let get = |path: &str| client.expect("GET", path, &[], b"")?.json(&client.at);
-    match get(&format!("/v1/ok-to-stop?{}", query.join("&"))) {
+    match get(&with_query("/v1/ok-to-stop", nodes.iter().map(|node| ("node", &node[..])))) {
         Err(failure) if failure.code() == Some(codes::NO_SUCH_ROUTE.code) => from_status(&get("/v1/status")?, nodes),
         Ok(answer) if !answer["ok"].is_boolean() => {
             Err(Failure::Strange { at: client.at.clone(), why: "the answer has no verdict".into() })

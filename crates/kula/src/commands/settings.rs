@@ -36,22 +36,22 @@ pub fn set(ConfigSet { settings, on }: &ConfigSet, global: &Global) -> Result<Ve
             return Err(Failure::Usage(format!("{key:?} is named twice")));
         }
     }
+    check_tables(settings, global)?;
     let verdict = change(json!({ "set": values }), on, global)?;
     for doubt in settings.iter().filter_map(|(key, value)| kula_node::config::doubt_about(key, value)) {
         errln!("warning: {doubt}");
     }
-    // The change is in force, so a failure of this check is none of the command.
-    drop(warn_of_unknown_tables(settings, global));
     Ok(verdict)
 }
 
-fn warn_of_unknown_tables(settings: &[(String, String)], global: &Global) -> Result<(), Failure> {
+/// Refuses a setting that names a table which does not exist: a misspelt entry would block nothing.
+fn check_tables(settings: &[(String, String)], global: &Global) -> Result<(), Failure> {
     let (client, missing) = (Client::new(global)?, [codes::NO_SUCH_KEYSPACE.code, codes::NO_SUCH_TABLE.code]);
     for (key, value) in settings {
         for (keyspace, table) in kula_node::config::tables_named_by(key, value) {
             match client.get_json(&format!("/v1/keyspaces/{keyspace}/tables/{table}")) {
                 Err(failure) if failure.code().is_some_and(|code| missing.contains(&code)) => {
-                    errln!("warning: {key} names {keyspace}.{table}, which does not exist; its entries have no effect");
+                    return Err(Failure::Usage(format!("{key} names {keyspace}.{table}, which does not exist")));
                 }
                 found => drop(found?),
             }

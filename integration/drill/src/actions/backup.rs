@@ -104,6 +104,7 @@ pub fn choice(drill: &mut Drill, index: usize) -> String {
     let is_omitted = drill.dice.percent(60);
     let backup = &drill.backups[index];
     let is_default = index + 1 == drill.backups.len()
+        && (backup.cluster == drill.cluster.number || !has_other_cluster(drill, backup.cluster))
         && backup.keyspace.as_ref().is_some_and(|keyspace| keyspace.has_data() == Known::Yes)
         && coverage(drill, backup).is_short == Known::No;
     if is_omitted && is_default { String::new() } else { format!("--backup {}", backup.name) }

@@ -1,4 +1,4 @@
-//! `backup prune`, which stays in its cluster and spares the last restorable backup, and `backup remove`, which warns of that.
+//! `backup prune`, which stays in its cluster and spares the last restorable backup, and `backup remove`, which refuses it.
 
 use super::{
     Action,
@@ -86,14 +86,13 @@ fn remove(drill: &mut Drill) -> Outcome {
     let flag = if accepts_loss { "--accept-loss" } else { "" };
     let before = drill.store.contents();
     let ended = drill.run(&format!("backup remove {} --from STORE {PATIENCE} --yes {flag}", backup.name))?;
+    let must_refuse = if accepts_loss { Known::No } else { is_last };
     if !ended.is(0) {
-        return check_refusal(drill, &before, &ended, may_refuse(drill));
+        let is_due = must_refuse != Known::No && ended.says("the last restorable backup");
+        return check_refusal(drill, &before, &ended, is_due || may_refuse(drill));
     }
-    let must_warn = if accepts_loss { Known::No } else { is_last };
-    if must_warn == Known::from(!ended.says("the last restorable backup")) {
-        return wrong(format!(
-            "a warning of the last backup is due: {must_warn:?}, but the removal ended with {ended}"
-        ));
+    if must_refuse == Known::Yes {
+        return wrong(format!("the removal of the last restorable backup ended with {ended}"));
     }
     let kept = drill.store.backups();
     drill.count("backups removed");

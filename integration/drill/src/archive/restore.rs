@@ -17,6 +17,9 @@ use std::time::{Duration, UNIX_EPOCH};
 /// The most by which a mark lies before the time that was asked for.
 const PAUSE_MAX_MICROS: i64 = 15_000_000;
 
+/// The words of a restore whose mark lies long before the time that was asked for.
+const EARLY: &str = "because the follower was away or behind";
+
 /// A time that must be restorable.
 struct Target {
     time: i64,
@@ -38,7 +41,9 @@ fn target(drill: &mut Drill, from: i64) -> Option<Target> {
     });
     let (pairs, are_all_sound) = (Vec::from_iter(pairs), drill.backups.iter().all(is_sound));
     let (time, since, name) = drill.dice.any(pairs)?;
-    let flag = if are_all_sound && drill.dice.percent(70) { String::new() } else { format!("--backup {name}") };
+    let is_alone = drill.backups.iter().all(|it| it.cluster == drill.cluster.number);
+    let flag =
+        if are_all_sound && is_alone && drill.dice.percent(70) { String::new() } else { format!("--backup {name}") };
     Some(Target { time, since, flag })
 }
 
@@ -66,8 +71,9 @@ fn only_written(states: &[Option<Keyspace>], name: &str) -> Option<(Table, Table
 
 /// The two times of a restore, which must not lie after the one that was asked for.
 pub fn promise(ended: &Ended, asked: i64) -> Outcome<(i64, i64)> {
+    let is_done = ended.is(0) || (ended.is(3) && ended.says(EARLY) && items(&ended.json()["gaps"]).next().is_none());
     match ["complete_until", "nothing_after"].map(|name| time(&ended.json()[name])) {
-        [Some(until), Some(after)] if ended.is(0) && until <= after && after <= asked => Ok((until, after)),
+        [Some(until), Some(after)] if is_done && until <= after && after <= asked => Ok((until, after)),
         _ => wrong(format!("the time must be restored, and the command ended with {ended}")),
     }
 }
@@ -84,7 +90,16 @@ pub fn table(drill: &mut Drill, from: i64, written: Option<String>) -> Outcome {
         return Ok(());
     };
     let new_name = drill.fresh_name("p");
-    let ended = drill.run(&format!("{} --table {KEYSPACE}.{name} --as {new_name}", line(asked, &target.flag)))?;
+    let command = format!("{} --table {KEYSPACE}.{name} --as {new_name}", line(asked, &target.flag));
+    let mut ended = drill.run(&command)?;
+    if asked != target.time && ended.is(1) && ended.says(EARLY) {
+        drill.count("archive: times refused, because their mark is early");
+        ended = drill.run(&format!("{command} --accept-loss"))?;
+        if items(&ended.json()["gaps"]).next().is_some() && !is_listed(drill, asked)? {
+            let replication = keyspace.replication;
+            return restore_table::discard_unknown(drill, replication, &new_name);
+        }
+    }
     if ended.is(1) && asked != target.time {
         let is_changing = only_written(&states(drill, asked - PAUSE_MAX_MICROS, asked), &name).is_none();
         let is_absent = ended.says("K0765") && (ended.says("has no table") || ended.says("there is no keyspace"));

@@ -54,7 +54,10 @@ impl Sandbox {
                 fs::create_dir_all(&directory).unwrap();
                 // Half of the seeds are encrypted, odd ones and even ones alike.
                 let master_key = (seed % 4 >= 2).then(|| directory.join("master.key"));
-                master_key.iter().for_each(|file| fs::write(file, format!("{seed:064x}")).unwrap());
+                if let Some(file) = &master_key {
+                    fs::write(file, format!("{seed:064x}")).unwrap();
+                    fs::set_permissions(file, std::os::unix::fs::PermissionsExt::from_mode(0o600)).unwrap();
+                }
                 return Sandbox { directory, master_key, subject: subject.clone(), network, _lock: lock };
             }
         }

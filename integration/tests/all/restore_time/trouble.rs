@@ -130,8 +130,12 @@ fn a_restore_adds_or_names_each_mask_and_names_the_views_that_it_creates() {
     assert!(restore("retyped").contains("has on: c, v") && masks("retyped") == 2);
     script(&cql, "DROP TABLE shop.orders");
     succeeds(&mut command("create --to"));
-    let restored = json_of(&mut backup(&Node::start(&new, &[]), &format!("restore {clear} --from"), &store));
-    assert_eq!(restored["unmasked"], serde_json::json!(["shop.orders.c", "shop.orders.v"]));
+    let heir = Node::start(&new, &[]);
+    let restored = json_of(&mut backup(&heir, &format!("restore {clear} --from"), &store));
+    assert_eq!(restored["added_masks"], serde_json::json!(["shop.orders.c", "shop.orders.v"]));
+    let masked =
+        "SELECT column_name FROM system_schema.column_masks WHERE keyspace_name = 'shop' AND table_name = 'orders'";
+    assert_eq!(crate::columns::cql(&heir).rows(masked).unwrap(), [["c"], ["v"]]);
 }
 
 #[test]
@@ -148,7 +152,8 @@ fn a_follower_outlasts_a_hangup_under_nohup_and_the_list_shows_what_a_new_settin
     kill_process(Pid::from_child(&follower.process), Signal::HUP).unwrap();
     succeeds(&mut command("create --to"));
     settled(&command, &node);
-    let said = succeeds(&mut kula(&node, "backup archive --keyspace kv"));
+    crate::tls::fails_with(&mut kula(&node, "backup archive --keyspace kv"), &["shop", "--yes"]);
+    let said = succeeds(&mut kula(&node, "backup archive --keyspace kv --yes"));
     assert!(said.contains("NO LONGER ARCHIVED") && said.contains("--keyspace shop --keyspace kv"), "{said}");
     wait_for("a new chain", HANG, || json_of(&mut command("list --from"))["archive"]["needs_backup"] == true);
     succeeds(&mut command("create --to"));

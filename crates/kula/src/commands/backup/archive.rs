@@ -4,11 +4,13 @@ use super::{ProgressLine, client, outcome};
 use crate::{
     cli::{Global, Output},
     client::{Client, Failure},
-    commands::admin::confirm,
+    commands::admin::{asks, confirm},
     exit::Verdict,
     print,
 };
-use kula_backup::{Archive, ArchivePart, ArchiveScope, Backup, Ending, Goal, Interval, Repository, shown_time};
+use kula_backup::{
+    Archive, ArchivePart, ArchiveScope, Backup, BackupError, Ending, Goal, Interval, Repository, shown_time,
+};
 use kula_types::{ClusterId, Name};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -71,7 +73,7 @@ fn in_words(scope: &ArchiveScope) -> String {
     }
 }
 
-/// The keyspaces that a new setting takes out of the archive. A terminal asks first, unless the setting is `--off`.
+/// The keyspaces that a new setting takes out of the archive. That needs a yes, unless the setting is `--off`.
 fn confirm_removals(
     client: &Client,
     present: &ArchiveScope,
@@ -83,7 +85,11 @@ fn confirm_removals(
     let removed =
         Vec::from_iter(names.filter(|name| includes(present, name) && !includes(wanted, name)).map(String::from));
     if !removed.is_empty() && *wanted != ArchiveScope::Off {
-        confirm(global, &format!("--keyspace replaces the whole list; stop archiving {}", removed.join(", ")))?;
+        let what = format!("--keyspace replaces the whole list; stop archiving {}", removed.join(", "));
+        if !global.yes && !asks(global) {
+            return Err(Failure::Usage(format!("{what}? Confirm that with --yes, or name them too")));
+        }
+        confirm(global, &what)?;
     }
     Ok(removed)
 }
@@ -250,11 +256,16 @@ fn ends_before(source: &Backup, goal: &Goal, by: Duration) -> bool {
     source.cut().is_some_and(|cut| cut.complete_until.saturating_add(by) < *asked)
 }
 
-pub fn warn_if_early(source: &Backup, goal: &Goal) {
-    if let Some(cut) = source.cut().filter(|_| is_early(source, goal)) {
-        errln!(
-            "WARNING: writes after {} may be missing, because the follower was away or behind at that time",
-            shown_time(cut.complete_until)
-        );
+/// Refuses a source that may lack the writes before the time that was asked for. If the loss is accepted, returns the verdict.
+pub fn check_time(source: &Backup, goal: &Goal, accepts_loss: bool) -> Result<Option<Verdict>, Failure> {
+    let Some(cut) = source.cut().filter(|_| is_early(source, goal)) else { return Ok(None) };
+    let loss = format!(
+        "writes after {} may be missing, because the follower was away or behind at that time",
+        shown_time(cut.complete_until)
+    );
+    if !accepts_loss {
+        return Err(BackupError::NotRestorable { why: format!("{loss}; --accept-loss restores what there is") }.into());
     }
+    errln!("WARNING: {loss}");
+    Ok(Some(Verdict::Degraded))
 }

@@ -5,9 +5,8 @@ use super::{
     search::{Chosen, Search},
 };
 use crate::{
-    cli::{AT, AT_WITH_TLS, Global, OfBackup},
+    cli::{Global, OfBackup},
     client::{Client, Failure},
-    commands::admin::confirm,
     print,
 };
 use kula_backup::{Backup, BackupError, BackupName, Goal, Repository, Tenure};
@@ -50,12 +49,7 @@ pub fn to_verify(repository: &Repository, of: &OfBackup) -> Result<Backup, Failu
 }
 
 /// The source of a restore: a backup, or with a time a backup and the archive after it.
-pub fn to_restore(
-    search: &Search<'_>,
-    of: &OfBackup,
-    time: Option<Timestamp>,
-    global: &Global,
-) -> Result<Chosen, Failure> {
+pub fn to_restore(search: &Search<'_>, of: &OfBackup, time: Option<Timestamp>) -> Result<Chosen, Failure> {
     let repository = search.repository;
     match (named(of)?, time) {
         (Some(name), None) => match load(repository, &name) {
@@ -67,23 +61,23 @@ pub fn to_restore(
             let cluster = Some(backup.cluster());
             search.or_another(repository.at_time(time, Some(backup)), Goal::Time(time, Some(name)), cluster)
         }
-        (None, _) => Store::read(repository)?.by_default(search, of, time, global),
+        (None, _) => Store::read(repository)?.by_default(search, of, time),
     }
 }
 
-/// The cluster of a prune; None if the caller cannot be told or has no backups in the store.
-pub fn to_prune(clusters: &BTreeMap<BackupName, ClusterId>, global: &Global) -> Option<ClusterId> {
-    let (mut newest, client) = (clusters.values().rev().copied(), Client::new(global));
-    let is_default = client.as_ref().is_ok_and(|client| [AT, AT_WITH_TLS].contains(&client.at.as_str()));
-    match client.and_then(|client| client.expect("GET", "/v1/ring", &[], b"")?.json(&client.at)) {
-        Ok(ring) => newest.find(|it| ring["cluster_id"] == serde_json::json!(it)),
-        Err(_) if newest.clone().min() == newest.clone().max() => newest.next(),
-        Err(failure) => {
-            errln!("note: the cluster of --at is unknown: {failure}");
-            // A nightly job without an address prunes just after its own backup, but one of another cluster may have come between.
-            newest.next().filter(|latest| is_default && newest.next() == Some(*latest))
+/// The cluster of a prune: that of `--at`, or without an answer there the store's only one. None if the store has no backups.
+pub fn to_prune(all: &BTreeSet<ClusterId>, global: &Global) -> Result<Option<ClusterId>, Failure> {
+    let ring = Client::new(global).and_then(|client| client.expect("GET", "/v1/ring", &[], b"")?.json(&client.at));
+    let why = match ring.map(|ring| all.iter().find(|it| ring["cluster_id"] == serde_json::json!(it))) {
+        Ok(Some(own)) => return Ok(Some(*own)),
+        Ok(None) if !all.is_empty() => "the cluster of --at has no backup in this store".to_owned(),
+        Err(failure) if all.len() > 1 => {
+            format!("the store has several clusters, and that of --at is unknown ({failure})")
         }
-    }
+        Ok(None) | Err(_) => return Ok(all.first().copied()),
+    };
+    let ids = Vec::from_iter(all.iter().copied().map(short)).join(", ");
+    Err(BackupError::Refused { why: format!("{why}; --cluster chooses one of {ids}") }.into())
 }
 
 /// Warns after a backup if its cluster is new in the store of another, is still empty, or has company that still writes.
@@ -147,25 +141,18 @@ impl<'a> Store<'a> {
         }
     }
 
-    fn by_default(
-        &self,
-        search: &Search<'_>,
-        of: &OfBackup,
-        time: Option<Timestamp>,
-        global: &Global,
-    ) -> Result<Chosen, Failure> {
+    fn by_default(&self, search: &Search<'_>, of: &OfBackup, time: Option<Timestamp>) -> Result<Chosen, Failure> {
         let (client, keyspace) = (search.client, search.table.map(|(keyspace, _)| keyspace));
         let ring = client.expect("GET", "/v1/ring", &[], b"")?.json(&client.at)?;
         let own = self.tenures.iter().find(|it| ring["cluster_id"] == serde_json::json!(it.cluster));
         // A time before the cluster's first backup may be one of the cluster that it has replaced.
         let has_time = |own: &&Tenure| time.is_none_or(|time| own.first.is_before(time));
         let cluster = self.asked(of)?.or(own.filter(has_time).map(|own| own.cluster));
-        let (usual, goal, archived) = match time {
-            None => self.latest(cluster).map(|name| (load(self.repository, &name), Goal::Backup(name), None))?,
+        let (usual, goal) = match time {
+            None => self.latest(cluster).map(|name| (load(self.repository, &name), Goal::Backup(name)))?,
             Some(time) => {
                 let archive = archive::listed(self.repository)?.of_cluster(cluster);
-                let archived = archive.clusters();
-                (self.repository.at_time_in(archive, time, None, keyspace), Goal::Time(time, None), Some(archived))
+                (self.repository.at_time_in(archive, time, None, keyspace), Goal::Time(time, None))
             }
         };
         let Chosen { backup, goal } = search.or_another(usual, goal, cluster)?;
@@ -177,29 +164,13 @@ impl<'a> Store<'a> {
             self.note_others(&backup);
             return Ok(Chosen { backup, goal });
         };
-        if let Some(own) =
-            own.filter(|own| own.cluster != backup.cluster() && self.origin(client) != Some(backup.cluster()))
-        {
-            return Err(self.question(&backup, "has that time, but --at leads to", own));
+        match own {
+            // The cluster of `--at` was restored from that one, and had no backup of its own at that time.
+            _ if self.origin(client) == Some(backup.cluster()) => Ok(Chosen { backup, goal }),
+            Some(own) if own.cluster == backup.cluster() => Ok(Chosen { backup, goal }),
+            Some(own) => Err(self.question(&backup, "has that time, but --at leads to", own)),
+            None => Err(self.question(&backup, "may be the wrong one, because the store also has backups of", other)),
         }
-        let taken = self.tenures.iter().find(|it| it.cluster == backup.cluster());
-        let may_be_meant =
-            |it: &&Tenure| own == Some(*it) || archived.as_ref().is_none_or(|all| all.contains(&it.cluster));
-        let mut rivals = self.others(&backup).filter(may_be_meant).filter(|it| Some(&it.last) > self.previous(&backup));
-        if let Some(rival) = rivals.find(|it| taken.is_some_and(|taken| taken.overlaps(it))) {
-            return Err(self.question(
-                &backup,
-                "may be the wrong one, because the store was also used at that time by",
-                rival,
-            ));
-        }
-        errln!(
-            "WARNING: {} of cluster {} is taken, but the store also holds backups of another cluster: {}; --cluster ID chooses",
-            backup.name,
-            short(backup.cluster()),
-            self.describe(other)
-        );
-        confirm(global, &format!("restore {}", backup.name)).map(|()| Chosen { backup, goal })
     }
 
     /// The cluster from whose backup the node of `--at` was restored, if the node and the store still tell.

@@ -20,6 +20,17 @@ use std::{
 
 /// The cluster format from which a restore names the copies that it reads.
 pub const SOURCES_FROM_FORMAT: u64 = 5;
+/// The cluster format from which the nodes of a restore apply the later masks and revocations of its store.
+pub const LATER_ACCESS_FROM_FORMAT: u64 = 8;
+
+/// Refuses a restore by nodes that would undo the later changes of these columns or roles.
+pub fn check_later_access(format: u64, changed: &[String], advice: &str) -> Result<(), Failure> {
+    let Some(first) = changed.first().filter(|_| format < LATER_ACCESS_FROM_FORMAT) else { return Ok(()) };
+    let why = format!(
+        "this restore would undo a later mask or revocation of {first}; run `kula upgrade finalize` first{advice}"
+    );
+    Err(BackupError::Refused { why }.into())
+}
 pub const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// Shortest interval between two repetitions of the order. Each is an entry of the audit.
 const RESUME_EVERY: Duration = Duration::from_secs(1);

@@ -29,7 +29,8 @@ pub fn run(wanted: &KeyChanges, global: &Global) -> Result<Verdict, Failure> {
     let archive = archive.of_cluster(cluster);
     let ids = Vec::from_iter(archive.clusters().into_iter().map(choice::short));
     if ids.len() > 1 {
-        errln!("WARNING: the changes of several clusters are listed: {}; --cluster ID chooses", ids.join(", "));
+        let why = format!("the archive has changes of several clusters; --cluster chooses one of {}", ids.join(", "));
+        return Err(BackupError::Refused { why }.into());
     }
     let query = KeyQuery { keyspace, table, key: &|table| stored_key(table, &wanted.key), times };
     let (line, mut done, mut count) = (RefCell::new(ProgressLine::new()), 0, 0_u64);
@@ -68,8 +69,8 @@ pub fn run(wanted: &KeyChanges, global: &Global) -> Result<Verdict, Failure> {
             Err(BackupError::NotRestorable { why: format!("the archive has no table {keyspace}.{table}{when}") }.into())
         }
         (Some(_), unfit) => {
-            unfit.into_iter().for_each(|why| errln!("note: another table of that name was not searched: {why}"));
-            Ok(Verdict::Ok)
+            unfit.iter().for_each(|why| errln!("note: another table of that name was not searched: {why}"));
+            Ok(if was_left_out { Verdict::Degraded } else { Verdict::Ok })
         }
     }
 }

@@ -77,7 +77,7 @@ pub fn run(command: &cli::Backup, global: &Global) -> Result<Verdict, Failure> {
         cli::Backup::Prune { from, keep_last, keep_within, cluster, dry_run, store } => {
             prune::keep(&store::open(from, store)?, *keep_last, *keep_within, cluster.as_deref(), *dry_run, global)
         }
-        cli::Backup::Restore { of, time, table, target, accept_loss, skip_verify, wait } => {
+        cli::Backup::Restore { of, time, table, target, accept_loss, old_access, skip_verify, wait } => {
             let request =
                 table.as_ref().map(|name| table::request(name, target.as_deref(), *accept_loss)).transpose()?;
             let client = &client(global)?;
@@ -86,8 +86,15 @@ pub fn run(command: &cli::Backup, global: &Global) -> Result<Verdict, Failure> {
             let table = request.as_ref().map(|request| (&request.keyspace, &request.table));
             let is_off = *accept_loss && of.backup.is_some() && time.is_none();
             let search = search::Search { client, repository, table, is_off };
-            let chosen = choice::to_restore(&search, of, *time, global)?;
-            let restore = whole::Restore { client, repository, accepts_loss: *accept_loss, wait: *wait, global };
+            let chosen = choice::to_restore(&search, of, *time)?;
+            let restore = whole::Restore {
+                client,
+                repository,
+                accepts_loss: *accept_loss,
+                has_old_access: *old_access,
+                wait: *wait,
+                global,
+            };
             match &request {
                 Some(request) => table::from_store(&search, chosen, request, *wait, global),
                 None => restore.run(&search, chosen, *skip_verify),

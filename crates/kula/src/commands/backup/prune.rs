@@ -26,8 +26,7 @@ pub fn remove(
     let removal = if accepts_loss { Removal::NamedEvenIfLast(parsed) } else { Removal::Named(parsed) };
     let repository = store::open(url, options)?;
     if !is_dry && asks(global) {
-        // The removal itself reports a failure.
-        warn_of_last(&repository.dry_run(&removal).unwrap_or_default().last, "is");
+        repository.dry_run(&removal)?;
         confirm(global, &format!("delete {} for good", names.join(", ")))?;
     }
     run(&repository, &removal, Vec::new(), is_dry, global)
@@ -47,27 +46,17 @@ pub fn keep(
     let all = BTreeSet::from_iter(clusters.values().copied());
     let own = match cluster {
         Some(given) => Some(choice::cluster(given, all.clone())?),
-        None => choice::to_prune(&clusters, global),
+        None => choice::to_prune(&all, global)?,
     };
     if cluster.is_none() && all.iter().all(|it| Some(*it) == own) {
         return run(repository, &keeping(None), Vec::new(), is_dry, global);
-    }
-    if own.is_none() {
-        errln!("WARNING: no backup is deleted, because neither --at nor --cluster names a cluster of this store");
     }
     clusters.retain(|_, it| Some(*it) != own);
     for other in all.into_iter().filter(|it| Some(*it) != own) {
         let (id, count) = (choice::short(other), clusters.values().filter(|it| **it == other).count());
         errln!("note: cluster {id} is left alone (backups: {count}); --cluster {id} prunes it");
     }
-    let removal = if own.is_some() { keeping(own) } else { Removal::NamedEvenIfLast(BTreeSet::new()) };
-    run(repository, &removal, clusters.into_keys().collect(), is_dry, global)
-}
-
-fn warn_of_last(names: &[BackupName], verb: &str) {
-    for name in names {
-        errln!("WARNING: {name} {verb} the last restorable backup of its cluster");
-    }
+    run(repository, &keeping(own), clusters.into_keys().collect(), is_dry, global)
 }
 
 fn run(
@@ -97,7 +86,6 @@ fn run(
             names[0]
         );
     }
-    warn_of_last(&pruned.last, if is_dry { "is" } else { "was" });
     if global.output == Output::Json {
         let mut facts = json!(pruned);
         facts["spared"] = json!(BTreeSet::from_iter(pruned.spared.into_iter().chain(left_alone)));

@@ -2,7 +2,7 @@
 
 use super::{
     archive::{is_early, may_skip_a_mark},
-    follow, outcome,
+    follow,
 };
 use crate::client::{Client, Failure};
 use kula_backup::{Alternatives, Backup, BackupError, Finding, Goal, Report, Repository, shown_time, words};
@@ -129,21 +129,6 @@ impl Search<'_> {
 
     pub fn is_whole(&self, source: &Backup) -> bool {
         self.table.map_or_else(|| source.gaps().is_empty(), |(keyspace, table)| source.has_whole(keyspace, table))
-    }
-
-    /// Names the restored columns that got a mask after the source's time, but for those that the target has `masked`.
-    pub fn warn_of_masks(&self, source: &Backup, masked: &[String]) -> Vec<String> {
-        let prefix = self.table.map(|(keyspace, table)| format!("{keyspace}.{table}.")).unwrap_or_default();
-        let is_clear =
-            |column: &String| column.strip_prefix(&prefix).is_some_and(|name| masked.iter().all(|it| it != name));
-        let later = self.repository.masked_later(source);
-        let later = later.inspect_err(|error| errln!("WARNING: whether columns were masked later is unknown: {error}"));
-        let clear = Vec::from_iter(later.unwrap_or_default().into_iter().filter(is_clear));
-        if !clear.is_empty() {
-            errln!("WARNING: columns that were masked later, and are restored WITHOUT A MASK: {}", clear.len());
-            outcome::print_some(&clear, |column| column.escape_debug().to_string());
-        }
-        clear
     }
 
     fn alternatives(&self, goal: &Goal, cluster: Option<ClusterId>) -> Result<Option<Alternatives>, Failure> {

@@ -17,9 +17,8 @@ use std::time::Duration;
 /// The cluster format from which restored rows push no other writes out of the change logs.
 const BULK_FROM_FORMAT: u64 = 6;
 
-/// The source of a restore from a store, and the search that has found it.
+/// The source of a restore from a store.
 struct InStore<'a> {
-    search: &'a Search<'a>,
     source: &'a Backup,
     goal: Goal,
 }
@@ -39,7 +38,8 @@ pub(super) fn from_store(
     wait: Duration,
     global: &Global,
 ) -> Result<Verdict, Failure> {
-    let names_sources = follow::cluster_format(search.client)? >= follow::SOURCES_FROM_FORMAT;
+    let format = follow::cluster_format(search.client)?;
+    let names_sources = format >= follow::SOURCES_FROM_FORMAT;
     let request_for = |source: &Backup| TableRequest {
         backup: Some((search.repository.access.clone(), source.name.clone())),
         sources: (names_sources || source.cut().is_some()).then(|| source.source_set()),
@@ -56,8 +56,14 @@ pub(super) fn from_store(
         request.sources.iter().for_each(|sources| source.leave_out(&sources.left_out));
         Ok(report)
     })?;
-    archive::warn_if_early(&source, &goal);
-    restore(search.client, &request_for(&source), report, Some(InStore { search, source: &source, goal }), wait, global)
+    if format < follow::LATER_ACCESS_FROM_FORMAT {
+        let mut masked = search.repository.later(&source)?.masked_columns(&source);
+        masked.retain(|column| column.starts_with(&format!("{}.{}.", request.keyspace, request.table)));
+        follow::check_later_access(format, &masked, "")?;
+    }
+    let least = archive::check_time(&source, &goal, request.accept_loss)?;
+    let in_store = Some(InStore { source: &source, goal });
+    restore(search.client, &request_for(&source), report, in_store, wait, global).map(|it| least.unwrap_or(it))
 }
 
 pub(super) fn request(name: &str, target: Option<&str>, accept_loss: bool) -> Result<TableRequest, Failure> {
@@ -97,12 +103,8 @@ fn restore(
     let table = format!("{}.{}", request.keyspace, request.new_name.as_ref().unwrap_or(&request.table));
     note_definitions(&table, request, &begun);
     warn_of_shared_logs(client, &request.keyspace);
-    let unmasked = in_store
-        .as_ref()
-        .map(|it| it.search.warn_of_masks(it.source, begun.masked.as_deref().unwrap_or_default()))
-        .unwrap_or_default();
     let same = match in_store {
-        Some(InStore { goal: Goal::Backup(name), source, .. }) if source.cut().is_some() => {
+        Some(InStore { goal: Goal::Backup(name), source }) if source.cut().is_some() => {
             format!(" with --backup {name} and without --accept-loss")
         }
         Some(InStore { source, .. }) => format!(" with --backup {}", source.name),
@@ -119,7 +121,7 @@ fn restore(
         let mut facts = outcome::facts(&report);
         let further = json!({ "table": table, "from": from, "other_snapshots": other_snapshots, "is_complete": !has_gaps, "gaps": gaps, "absent": absent });
         further.as_object().into_iter().flatten().for_each(|(key, value)| facts[key] = value.clone());
-        (facts["added_masks"], facts["unmasked"], facts["views"]) = (json!(added_masks), json!(unmasked), json!(views));
+        (facts["added_masks"], facts["views"]) = (json!(added_masks), json!(views));
         facts["outran_archive"] = json!(report.outran_archive);
         outcome::add_times(cut, &mut facts);
         outln!("{facts}");

@@ -25,6 +25,7 @@ pub struct Restore<'a> {
     pub client: &'a Client,
     pub repository: &'a Repository,
     pub accepts_loss: bool,
+    pub has_old_access: bool,
     pub wait: Duration,
     pub global: &'a Global,
 }
@@ -61,8 +62,13 @@ impl Restore<'_> {
                 }
                 return self.refuse(&backup, &report);
             }
-            archive::warn_if_early(&backup, &goal);
-            let sources = names_sources.then(|| backup.source_set());
+            let least = archive::check_time(&backup, &goal, self.accepts_loss)?;
+            let access = self.later_access(&backup)?;
+            follow::check_later_access(format, &access.concat(), ", or give --old-access")?;
+            let mut sources = names_sources.then(|| backup.source_set());
+            sources.iter_mut().for_each(|sources| {
+                sources.old_access = self.has_old_access && format >= follow::LATER_ACCESS_FROM_FORMAT
+            });
             match restore_from(self.client, self.repository, &backup.name, sources, self.wait) {
                 Err(failure) if names_sources && !verifies && is_damage(&failure) => {
                     errln!("note: the restore has met damage, and begins again after a verification");
@@ -70,10 +76,24 @@ impl Restore<'_> {
                 }
                 restored => {
                     report.add(restored?);
-                    return Ok(self.conclude(&backup, &report, &search.warn_of_masks(&backup, &[])));
+                    let verdict = self.conclude(&backup, &report, &access);
+                    return Ok(least.unwrap_or(verdict));
                 }
             }
         }
+    }
+
+    /// The columns that were masked after the source, and the roles that have lost access since.
+    fn later_access(&self, source: &Backup) -> Result<[Vec<String>; 2], Failure> {
+        if self.has_old_access {
+            return Ok(Default::default());
+        }
+        let later = self.repository.later(source).inspect_err(|_| {
+            errln!(
+                "note: a restore reads the later masks and roles too; with --old-access it takes those of its source"
+            );
+        })?;
+        Ok([later.masked_columns(source), later.limited_roles(source)])
     }
 
     fn may_restore(&self, backup: &Backup) -> bool {
@@ -118,10 +138,19 @@ impl Restore<'_> {
         Ok(outcome::of_backup(backup, "not restored without --accept-loss", facts, self.global))
     }
 
-    fn conclude(&self, backup: &Backup, report: &Report, unmasked: &[String]) -> Verdict {
+    fn conclude(&self, backup: &Backup, report: &Report, [masked, limited]: &[Vec<String>; 2]) -> Verdict {
         outcome::of_findings(&report.findings);
+        let kinds = [
+            ("columns that were masked later, and have that mask", masked),
+            ("roles that were dropped or changed later, and have no more than their latest access", limited),
+        ];
+        for (kind, names) in kinds.into_iter().filter(|(_, names)| !names.is_empty()) {
+            errln!("note: {kind}: {}", names.len());
+            outcome::print_some(names, |name| name.escape_debug().to_string());
+        }
         let mut facts = outcome::facts(report);
-        (facts["restored"], facts["unmasked"]) = (json!(true), json!(unmasked));
+        (facts["restored"], facts["added_masks"], facts["limited_roles"]) =
+            (json!(true), json!(masked), json!(limited));
         let filled = Vec::from_iter(report.tables.iter().filter(|(_, amount)| amount.partitions > 0));
         let done = format!("restored (tables: {}, {})", filled.len(), outcome::amount(report));
         if self.global.output == Output::Human {

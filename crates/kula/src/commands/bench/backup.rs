@@ -41,7 +41,7 @@ struct Timed<T> {
 }
 
 pub fn run(wanted: &BenchBackup, global: &Global) -> anyhow::Result<()> {
-    let folder = directory();
+    let folder = directory()?;
     let measured = measure(wanted, &folder, global);
     remove(&folder);
     measured

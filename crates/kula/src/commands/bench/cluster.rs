@@ -155,7 +155,7 @@ impl OwnCluster {
         // Other clusters of a bench, or anything else, may stand on some of these addresses.
         for step in 0..8u8 {
             let base = Ipv4Addr::new(127, 9, first.wrapping_add(step.wrapping_mul(31)), 0);
-            let own = OwnCluster::at(directory(), base, nodes, set, secure)?;
+            let own = OwnCluster::at(directory()?, base, nodes, set, secure)?;
             match own.cluster()?.up() {
                 Ok(up) => return Ok((own, up)),
                 Err(error @ ClusterError::PortInUse { .. }) => refused = Some(error),

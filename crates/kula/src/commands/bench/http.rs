@@ -16,7 +16,7 @@ pub fn run(wanted: &BenchHttp, global: &Global) -> anyhow::Result<()> {
         "both" => &[Mix::Put, Mix::Get],
         other => bail!("--operation is put, get, mixed or both, not {other:?}"),
     };
-    let own = if wanted.nodes.is_empty() { Some(OwnNode::start(directory())?) } else { None };
+    let own = if wanted.nodes.is_empty() { Some(OwnNode::start(directory()?)?) } else { None };
     let nodes = own.as_ref().map_or_else(|| wanted.nodes.clone(), |own| vec![own.at.clone()]);
     make_table(&nodes[0], &wanted.table, global)?;
     let credentials = Global { at: nodes[0].clone(), ..global.clone() }.credentials()?;

@@ -10,7 +10,6 @@ use std::{
     net::TcpListener,
     path::PathBuf,
     process::{Child, Command, Stdio},
-    sync::atomic::{AtomicU32, Ordering},
     time::Duration,
 };
 
@@ -71,6 +70,7 @@ impl OwnNode {
             at: self.at.clone(),
             certs: None,
             user: None,
+            clear_password: false,
             output: Output::Json,
             color: Colour::Never,
             timeout,
@@ -89,10 +89,8 @@ impl Drop for OwnNode {
 }
 
 /// A directory for one run, under the system's temporary one.
-pub fn directory() -> PathBuf {
-    static RUNS: AtomicU32 = AtomicU32::new(0);
-    let run = RUNS.fetch_add(1, Ordering::Relaxed);
-    std::env::temp_dir().join(format!("kula-bench-{}-{run}", std::process::id()))
+pub fn directory() -> anyhow::Result<PathBuf> {
+    Ok(tempfile::TempDir::with_prefix("kula-bench-")?.keep())
 }
 
 #[allow(clippy::disallowed_methods, reason = "the bench's own directory")]

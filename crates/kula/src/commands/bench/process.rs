@@ -55,7 +55,7 @@ pub fn beside_node<T>(
     world: fn(&Config) -> Result<World, StartError>,
     work: impl AsyncFnOnce(Handles) -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
-    let directory = directory();
+    let directory = directory()?;
     let data = directory.display().to_string();
     let own = [("node.data", data.as_str()), ("listen.peer", "0"), ("listen.cql", "0"), ("log.mailbox_every", "0s")];
     let flags = own.iter().chain(set).map(|(key, value)| (key.to_string(), value.to_string())).collect();

@@ -21,7 +21,7 @@ const BATCH: usize = 256;
 
 pub fn run(wanted: &BenchReplay) -> anyhow::Result<()> {
     ensure!((1..=16 << 10).contains(&wanted.mebibytes), "--mebibytes is 1 to 16384");
-    let directory = directory();
+    let directory = directory()?;
     let measured = measure(wanted, &directory);
     remove(&directory);
     let (bytes, records, seconds) = measured?;

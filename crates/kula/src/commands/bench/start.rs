@@ -19,7 +19,7 @@ pub fn run(wanted: &BenchStart) -> anyhow::Result<()> {
     ensure!(wanted.runs > 0, "--runs is at least 1");
     let (mut first_requests, mut residents) = (Vec::new(), Vec::new());
     for _ in 0..wanted.runs {
-        let node = OwnNode::start(directory())?;
+        let node = OwnNode::start(directory()?)?;
         let client = node.client(Duration::from_secs(5))?;
         let began = now();
         client.expect("PUT", "/kv/kv/default/first", &[], b"value").context("the first request")?;

@@ -2,13 +2,13 @@
 
 use super::{CqlFailure, PORT, session::connect};
 use crate::{
-    cli::{AT, AT_WITH_TLS, Global},
+    cli::Global,
     client::{Client, Failure},
 };
 use kula_records::Identity;
 use std::net::Ipv6Addr;
 
-/// `host:port`. One that is not given must lead to the cluster of `--at`, if that answers; `option` is the command's way to give one.
+/// `host:port`. One that is not given must lead to the cluster of `--at`; `option` is the command's way to give one.
 pub fn find(given: Option<&str>, option: &str, client: &Client, global: &Global) -> Result<String, Failure> {
     if let Some(given) = given {
         return parse(given);
@@ -18,14 +18,14 @@ pub fn find(given: Option<&str>, option: &str, client: &Client, global: &Global)
     let identity = match client.expect("GET", "/v1/ring", &[], b"").and_then(|answer| answer.json(&client.at)) {
         Ok(ring) => Identity::new(&ring, &client.at),
         Err(Failure::Problem(problem)) if problem["status"] == 401 => return Err(Failure::Problem(problem)),
-        // A firewall may let only CQL through.
+        // The usual port may be another cluster's. If nothing is there either, the error of that connection says it all.
         Err(failure) => {
-            // Without any local node, the error of the connection says it all.
-            let is_local = [AT, AT_WITH_TLS].contains(&client.at.as_str());
-            if !is_local || connect(&usual, global, &client.credentials).is_ok() {
-                errln!("note: {failure}; {usual} is used, and its cluster is unchecked; {option} names the node");
+            if connect(&usual, global, &client.credentials).is_err() {
+                return Ok(usual);
             }
-            return Ok(usual);
+            return Err(Failure::Usage(format!(
+                "{failure}, so the cluster of {usual} is unknown; {option} names the node"
+            )));
         }
     };
     let checked = |address: String| -> Result<String, Failure> {

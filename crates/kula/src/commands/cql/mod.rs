@@ -22,6 +22,7 @@ use crate::{
 };
 use anyhow::Context;
 use kula_cql::syntax::limits::STATEMENT_BYTES_MAX;
+pub use page::escaped_lines;
 use script::Script;
 use session::{Flow, Session};
 use std::{
@@ -84,12 +85,22 @@ fn run_script(
     let (mut script, mut line, mut number) = (Script::default(), String::new(), 0);
     let mut input: Box<dyn BufRead> = Box::new(input);
     if let Some(name) = name {
-        input = kula_records::decoded(input).with_context(|| format!("cannot read {name}"))?;
+        input = kula_records::decoded(input, session.encoding).with_context(|| format!("cannot read {name}"))?;
     }
     loop {
         line.clear();
         number += 1;
         let read = input.by_ref().take(STATEMENT_BYTES_MAX as u64 + 1).read_line(&mut line);
+        let read = read.and_then(|bytes| match number == 1 && session.encoding.is_none() && line.contains('\0') {
+            true => Err(io::Error::new(io::ErrorKind::InvalidData, "not UTF-8")),
+            false => Ok(bytes),
+        });
+        let read = read.map_err(|error| match error.kind() {
+            io::ErrorKind::InvalidData => {
+                io::Error::other(format!("it is {error}; --encoding names the file's encoding"))
+            }
+            _ => error,
+        });
         let is_over =
             read.with_context(|| format!("cannot read line {number} of {}", name.unwrap_or("the statements")))? == 0;
         for statement in if is_over { script.finish() } else { script.push(&line)? } {

@@ -104,14 +104,20 @@ pub fn json_lines(page: &Rows) -> Result<String, ValueError> {
 }
 
 /// The statements that a `DESCRIBE` answers, ready to be run again; `None` for any other result.
-pub fn definitions(page: &Rows) -> Option<String> {
+pub fn definitions(page: &Rows, is_terminal: bool) -> Option<String> {
     let is_statement = |column: &Column| &*column.table == "describe" && column.name == "create_statement";
     let at = page.metadata.columns.iter().position(is_statement)?;
     let statement = |row: Vec<Option<&[u8]>>| {
         let text = String::from_utf8_lossy(row[at].unwrap_or_default());
-        text.split('\n').map(|line| escaped(line) + "\n").collect::<String>() + "\n"
+        let shown = if is_terminal { escaped_lines(&text) } else { text.into() };
+        shown + "\n\n"
     };
     Some(page.iter().map(statement).collect())
+}
+
+/// As `escaped`, but line feeds stay.
+pub fn escaped_lines(text: &str) -> String {
+    Vec::from_iter(text.split('\n').map(escaped)).join("\n")
 }
 
 /// A text on one line, with its control characters as `\n`, `\t`, `\x1b` and the like.

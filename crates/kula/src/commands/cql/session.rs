@@ -50,6 +50,7 @@ pub struct Session<'a> {
     /// The keyspace of the last `USE`.
     pub keyspace: Option<String>,
     keeps_going: bool,
+    pub encoding: Option<kula_records::TextEncoding>,
     /// Statements after whose failure the session went on.
     pub failed: u64,
 }
@@ -67,7 +68,18 @@ impl<'a> Session<'a> {
             cql.query(&format!("USE {}", Quoted(keyspace))).map_err(|error| CqlFailure::unplaced(&error))?;
         }
         let (settings, keeps_going) = (Settings::default(), wanted.keep_going);
-        Ok(Session { address, global, credentials, source: None, cql, settings, keyspace, keeps_going, failed: 0 })
+        Ok(Session {
+            address,
+            global,
+            credentials,
+            source: None,
+            cql,
+            settings,
+            keyspace,
+            keeps_going,
+            encoding: wanted.encoding,
+            failed: 0,
+        })
     }
 
     /// Prints and counts the failure of a statement if the session keeps going, and returns it otherwise.
@@ -209,7 +221,7 @@ impl<'a> Session<'a> {
             printer.rows += rows.len() as u64;
             return page::json_lines(rows);
         }
-        if let Some(definitions) = page::definitions(rows) {
+        if let Some(definitions) = page::definitions(rows, std::io::IsTerminal::is_terminal(&std::io::stdout())) {
             return Ok(definitions);
         }
         let is_last = rows.metadata.paging_state.is_none();

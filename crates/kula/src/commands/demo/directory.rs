@@ -4,11 +4,12 @@
 
 use rustix::fs::{FlockOperation, flock};
 use std::{
-    fs::{self, DirBuilder, File},
+    fs::{self, File, Permissions},
     io,
-    os::unix::fs::{DirBuilderExt, MetadataExt},
+    os::unix::fs::{MetadataExt, PermissionsExt},
     path::PathBuf,
 };
+use tempfile::TempDir;
 
 const PREFIX: &str = "kula-demo-";
 /// The file that marks a directory for removal once no process locks the directory.
@@ -16,7 +17,7 @@ const MARKER: &str = "temporary";
 
 /// Unless it is kept, the directory is removed on drop.
 pub struct Directory {
-    path: PathBuf,
+    path: TempDir,
     pub is_kept: bool,
     _lock: File,
 }
@@ -24,29 +25,24 @@ pub struct Directory {
 impl Directory {
     pub fn create(is_kept: bool) -> io::Result<Directory> {
         remove_abandoned();
-        let path = std::env::temp_dir().join(format!("{PREFIX}{:08x}", rand::random::<u32>()));
-        DirBuilder::new().mode(0o700).create(&path)?;
+        let path = tempfile::Builder::new().prefix(PREFIX).permissions(Permissions::from_mode(0o700)).tempdir()?;
         let lock = File::open(&path)?;
         flock(&lock, FlockOperation::LockExclusive)?;
         let directory = Directory { path, is_kept, _lock: lock };
         if !is_kept {
-            File::create(directory.path.join(MARKER))?;
+            File::create(directory.path.path().join(MARKER))?;
         }
         Ok(directory)
     }
 
     pub fn cluster(&self) -> PathBuf {
-        self.path.join("cluster")
+        self.path.path().join("cluster")
     }
 }
 
 impl Drop for Directory {
     fn drop(&mut self) {
-        if !self.is_kept
-            && let Err(error) = fs::remove_dir_all(&self.path)
-        {
-            errln!("warning: cannot remove {}: {error}", self.path.display());
-        }
+        self.path.disable_cleanup(self.is_kept);
     }
 }
 

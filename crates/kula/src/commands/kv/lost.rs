@@ -1,13 +1,12 @@
 //! `kula lost`: the writes that last-writer-wins destroyed.
 
-use super::{PLAIN, shown::moment};
+use super::shown::moment;
 use crate::{
     cli::{Global, Lost, Output},
-    client::{Client, Failure},
+    client::{Client, Failure, with_query},
     exit::Verdict,
     print, streams,
 };
-use percent_encoding::utf8_percent_encode;
 use serde_json::Value;
 
 /// Lost writes that a person sees one by one.
@@ -15,8 +14,8 @@ const SHOWN_MAX: usize = 10;
 
 pub fn lost(lost: &Lost, global: &Global) -> Result<Verdict, Failure> {
     let client = Client::new(global)?;
-    let table = lost.table.as_ref().map(|table| format!("?table={}", utf8_percent_encode(table, PLAIN)));
-    let answer = client.expect("GET", &format!("/v1/lost{}", table.unwrap_or_default()), &[], b"")?;
+    let path = with_query("/v1/lost", lost.table.as_deref().map(|table| ("table", table)));
+    let answer = client.expect("GET", &path, &[], b"")?;
     match global.output {
         Output::Json => {
             streams::bytes(&answer.body);

@@ -1,18 +1,17 @@
 //! `kula get`, `update` and `history` for the keys of typed tables.
 
 use super::{
-    PLAIN, path_below, shown,
+    path_below, shown,
     summary::{explained, summary},
 };
 use crate::{
     cli::{Global, Keyed, Update},
-    client::{Client, Failure, Response},
+    client::{Client, Failure, Response, with_query},
     exit::Verdict,
     print,
 };
 use kula_client::append_page;
 use kula_clock::stopwatch::now;
-use percent_encoding::utf8_percent_encode;
 use serde_json::Value;
 
 /// Whether a request for `/kv` was refused because the table is typed.
@@ -23,10 +22,11 @@ pub fn is_typed(answer: &Response) -> bool {
 /// Prints the whole value as JSON. The context in the summary is that of its last page.
 pub fn get(client: &Client, keyed: &Keyed, global: &Global) -> Result<Verdict, Failure> {
     let (started, path) = (now(), path_below("/crdt", keyed)?);
-    let (mut value, mut after) = (Value::Null, String::new());
+    let (mut value, mut after) = (Value::Null, None::<String>);
     loop {
         let headers = [("Kula-Consistency", keyed.consistency.as_str())];
-        let answer = client.expect("GET", &format!("{path}?limit=10000{after}"), &headers, b"")?;
+        let query = [("limit", "10000")].into_iter().chain(after.as_deref().map(|after| ("after", after)));
+        let answer = client.expect("GET", &with_query(&path, query), &headers, b"")?;
         let mut page = answer.json(&client.at)?;
         append_page(&mut value, page["value"].take());
         let Some(next) = page["next"].as_str() else {
@@ -35,7 +35,7 @@ pub fn get(client: &Client, keyed: &Keyed, global: &Global) -> Result<Verdict, F
             explained(&answer, keyed, global);
             return Ok(Verdict::Ok);
         };
-        after = format!("&after={}", utf8_percent_encode(next, PLAIN));
+        after = Some(next.into());
     }
 }
 

@@ -8,7 +8,7 @@ use crate::{
     next::{self, Invocation},
     print,
 };
-use kula_migrate::{Choice, Cluster, KeyspaceReport, Severity, check_choice};
+use kula_migrate::{Choice, Cluster, KeyspaceReport, Severity, StatedTtl, check_choice};
 use kula_operator::codes;
 use serde_json::json;
 
@@ -54,10 +54,22 @@ pub(crate) async fn run(
 
 /// The commands that copy all that can be copied of a keyspace, with this command's way to both clusters.
 fn commands(report: &KeyspaceReport, from: &[String], clusters: &Clusters, global: &Global) -> Vec<String> {
-    let Some(Choice { tables, is_unmasked }) = &report.copy_with else { return Vec::new() };
+    let Some(Choice { tables, is_unmasked, row_ttls, collection_ttls }) = &report.copy_with else { return Vec::new() };
     let Clusters { kula, remote_user, remote_certs, datacentres, consistency, patience: _ } = clusters;
     let mut options = vec![("--from", from.join(",")), ("--keyspace", report.keyspace.clone())];
     options.extend(tables.iter().map(|table| ("--table", table.clone())));
+    for (option, ttls) in [("--row-ttl", row_ttls), ("--collection-ttl", collection_ttls)] {
+        options.extend(ttls.iter().map(|StatedTtl { table, seconds }| {
+            let ttl = match *seconds {
+                0 => "none".into(),
+                kula_migrate::rows::TTL_OF_CELLS => "cells".into(),
+                seconds => seconds.to_string(),
+            };
+            (option, table.as_ref().map_or_else(|| ttl.clone(), |table| format!("{table}={ttl}")))
+        }));
+    }
+    let unstated = report.unstated_ttls.iter().filter(|(_, table)| tables.is_empty() || tables.contains(table));
+    options.extend(unstated.map(|(option, table)| (*option, format!("{table}=TTL"))));
     options.extend(kula.iter().map(|address| ("--kula", address.clone())));
     options.extend(remote_user.iter().map(|user| ("--remote-user", user.clone())));
     options.extend(remote_certs.iter().map(|certs| ("--remote-certs", certs.display().to_string())));

@@ -15,7 +15,7 @@ use anyhow::Context;
 use futures::future::OptionFuture;
 use kula_cql::protocol::Consistency;
 use kula_migrate::{
-    Cause, Choice, Cluster, Contact, Mend, MigrateError, Migration, Observer, Outcome, Progress, Roles,
+    Cause, Choice, Cluster, Contact, Mend, MigrateError, Migration, Observer, Outcome, Progress, RoleChoice, Roles,
 };
 use kula_operator::{Code, codes};
 use kula_tls::{Credentials, Login};
@@ -36,12 +36,15 @@ pub fn run(command: &Migrate, global: &Global) -> Result<Verdict, Failure> {
     let kula = kula(clusters, global);
     runtime.block_on(async {
         match command {
-            Migrate::Check { from, keyspace, tables, unmasked, clusters } => {
-                let choice = Choice { tables: tables.clone(), is_unmasked: *unmasked };
+            Migrate::Check { from, keyspace, tables, unmasked, ttls, clusters } => {
+                let (row_ttls, collection_ttls) = (ttls.row_ttls.clone(), ttls.collection_ttls.clone());
+                let choice = Choice { tables: tables.clone(), is_unmasked: *unmasked, row_ttls, collection_ttls };
                 check::run(from, keyspace.as_deref(), &choice, kula, clusters, global).await
             }
-            Migrate::Copy { of, schema_only, roles } => {
-                between(of, kula?, async |migration| copy(migration, of, (*schema_only, *roles), global).await).await
+            Migrate::Copy { of, schema_only, roles, accepted_roles, skipped_roles } => {
+                let roles =
+                    roles.then(|| RoleChoice { accepted: accepted_roles.clone(), skipped: skipped_roles.clone() });
+                between(of, kula?, async |migration| copy(migration, of, (*schema_only, roles), global).await).await
             }
             Migrate::Verify { of, fix, overwrite } => {
                 if *overwrite {
@@ -82,8 +85,8 @@ async fn between(
         checkpoint: of.checkpoint.clone().unwrap_or_else(|| format!("{}.kula-copy", of.keyspace).into()),
         restarts: of.restart,
         is_unmasked: of.unmasked,
-        row_ttls: of.row_ttls.clone(),
-        collection_ttls: of.collection_ttls.clone(),
+        row_ttls: of.ttls.row_ttls.clone(),
+        collection_ttls: of.ttls.collection_ttls.clone(),
         observer: &Terminal(RefCell::new(ProgressLine::new())),
     };
     work(migration).await.map(|()| Verdict::Ok)
@@ -92,13 +95,17 @@ async fn between(
 async fn copy(
     migration: Migration<'_>,
     of: &Between,
-    (is_schema_only, has_roles): (bool, bool),
+    (is_schema_only, choice): (bool, Option<RoleChoice>),
     global: &Global,
 ) -> Result<(), Failure> {
     // The roles come before the data, so that a missing permission shows at once and not after hours.
-    let roles = if has_roles { Some(Roles::read(migration.source).await?) } else { None };
-    let tables = if is_schema_only || has_roles { migration.copy_schema().await? } else { 0 };
-    let roles = OptionFuture::from(roles.as_ref().map(|it| it.copy_to(migration.target))).await.transpose()?;
+    let roles = if choice.is_some() { Some(Roles::read(migration.source).await?) } else { None };
+    let tables = if is_schema_only || choice.is_some() { migration.copy_schema().await? } else { 0 };
+    let roles = OptionFuture::from(
+        roles.as_ref().zip(choice.as_ref()).map(|(it, choice)| it.copy_to(migration.target, choice)),
+    )
+    .await
+    .transpose()?;
     let show_with_roles = |mut facts: serde_json::Value, mut text: String| {
         if let Some(roles) = &roles {
             facts["roles"] = json!(roles);
@@ -106,7 +113,7 @@ async fn copy(
         }
         show(global, &facts, &text);
     };
-    if is_schema_only {
+    if is_schema_only || roles.as_ref().is_some_and(|it| !it.undecided.is_empty() || !it.missing_grants.is_empty()) {
         let text = format!("the target has the schema of {} (tables: {tables})", of.keyspace);
         show_with_roles(json!({ "tables": tables }), text);
         return roles.as_ref().map_or(Ok(()), roles::check);
@@ -226,7 +233,7 @@ impl From<MigrateError> for Failure {
                 &codes::MIGRATE_GAVE_UP,
                 "check the address, the nodes, --consistency and --remote-certs, and run the same command again",
             ),
-            MigrateError::Refused { .. } | MigrateError::Unfit { .. } => {
+            MigrateError::Refused { .. } | MigrateError::Undecided { .. } | MigrateError::Unfit { .. } => {
                 (&codes::MIGRATE_REFUSED, "remove the cause, and run the same command again")
             }
             MigrateError::Checkpoint { .. } => (&codes::FILE_UNUSABLE, "--checkpoint FILE names another file"),

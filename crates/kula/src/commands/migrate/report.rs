@@ -10,7 +10,7 @@ use kula_migrate::{Cause, Counts, Outcome, TableOutcome, limits::NAMED_ROWS_MAX,
 pub fn of_copy(outcome: &Outcome, keyspace: &str) -> String {
     let mut lines = named(outcome);
     lines.extend(counts(outcome, ["WRITTEN", "LEFT OUT"], |counts| counts.written));
-    lines.extend(section("guessed, because CQL hides the TTL:", guesses(outcome, true)));
+    lines.extend(section("with a stated TTL, because CQL hides theirs:", guesses(outcome, true)));
     lines.extend(section("left out:", causes(outcome)));
     lines.extend(section("not read:", unread(outcome)));
     lines.extend(section("not copied:", outcome.not_covered.clone()));
@@ -81,7 +81,7 @@ fn counts(outcome: &Outcome, headers: [&str; 2], right: fn(&Counts) -> u64) -> V
         let remarks = Vec::from_iter(remarks.into_iter().flatten()).join("; ");
         [name(table)].into_iter().chain(numbers).chain([remarks]).collect()
     };
-    let headers = ["TABLE", "READ", headers[0], "GUESSED", headers[1], ""];
+    let headers = ["TABLE", "READ", headers[0], "STATED TTL", headers[1], ""];
     print::table(&headers, outcome.by_table.iter().map(row).collect()).lines().map(String::from).collect()
 }
 
@@ -106,7 +106,7 @@ fn guesses(outcome: &Outcome, is_copy: bool) -> Vec<String> {
         };
         let rows = format!("{}: {} {hidden}", name(table), many(count, "row"));
         match is_copy {
-            true => format!("{rows}; {choice}, and {option} chooses otherwise"),
+            true => format!("{rows}; {choice}, by {option}"),
             false if option.is_empty() => format!("{rows}; their values are equal"),
             false => format!("{rows}; {choice}, and all else of these rows is equal"),
         }

@@ -2,14 +2,16 @@
 
 use crate::{exit::Verdict, next};
 use kula_operator::codes::{self, Code};
-use kula_records::{ReadError, RequestError, TransferError};
+use kula_records::{ReadError, RequestError, TransferError, Unrepresentable};
 
 fn page(error: &TransferError) -> Option<&'static Code> {
     Some(match error {
         TransferError::File { .. } => &codes::FILE_UNUSABLE,
         TransferError::Record { error, .. } => match error {
             ReadError::Io(_) => &codes::FILE_UNUSABLE,
-            ReadError::Header { .. } | ReadError::Malformed { .. } => &codes::RECORD_MALFORMED,
+            ReadError::Header { .. } | ReadError::Doubt { .. } | ReadError::Malformed { .. } => {
+                &codes::RECORD_MALFORMED
+            }
             ReadError::NoKey { .. } | ReadError::NoKeyColumn { .. } | ReadError::EmptyKey { .. } => {
                 &codes::RECORD_WITHOUT_KEY
             }
@@ -40,7 +42,9 @@ pub fn code(error: &TransferError) -> Option<&'static str> {
 pub fn why(error: &TransferError) -> Option<String> {
     match error {
         TransferError::Refused { problem, .. } => Some(problem.detail.clone()).filter(|detail| !detail.is_empty()),
-        TransferError::Record { skipped: 1.., .. } => Some("more records cannot be read than --skip-bad allows".into()),
+        TransferError::Record { skipped: 1.., error, .. } if error.is_of_one_record() => {
+            Some("more records cannot be read than --skip-bad allows".into())
+        }
         _ => None,
     }
 }
@@ -63,6 +67,7 @@ pub fn next(error: &TransferError) -> String {
             ReadError::Header { what, .. } | ReadError::Malformed { what, .. } if what.contains(" --") => {
                 "the same command with the option that fits the file, or mend that line".into()
             }
+            ReadError::Doubt { .. } => "the same command with the option that fits the file".into(),
             ReadError::Header { .. } => "correct that line, or say with --format what the file holds".into(),
             ReadError::NoKey { field, .. } | ReadError::NoKeyColumn { field, .. } => {
                 let field = next::word(field);
@@ -83,10 +88,13 @@ pub fn next(error: &TransferError) -> String {
             format!("kula status: what is amiss; then {}", resumed(*can_resume))
         }
         TransferError::Differs { .. } => {
-            "do the notes above say why, or was the table written to meanwhile? if not, import again: it puts every record once more".into()
+            "was the table written to meanwhile? if not, import again: it puts every record once more".into()
         }
         TransferError::Unread { .. } => {
             "kula status: whether it is back; then import once more with --verify, which changes nothing".into()
+        }
+        TransferError::Unrepresentable { unfit: Unrepresentable::Loss(_), .. } => {
+            "jsonl without --key keeps the most, and a backup keeps all; or the same command with --accept-loss".into()
         }
         TransferError::Unrepresentable { table, unfit, .. } if unfit.fits_jsonl() => {
             let export = next::command(&["export", "-t", table, "FILE.jsonl"]);
@@ -99,7 +107,7 @@ pub fn next(error: &TransferError) -> String {
         }
         TransferError::NoColumns { .. } => "leave --columns out, or name a new table with -t".into(),
         TransferError::OtherKey { .. } => "leave --key out: a table with columns knows its key".into(),
-        TransferError::Options { .. } => "leave that option out".into(),
+        TransferError::Options { .. } => "correct that option, or leave it out".into(),
         TransferError::Level(_) => "the same command with -c quorum, or with -c all".into(),
         TransferError::Request(_) | TransferError::Client(_) | TransferError::Panicked(_) => {
             "kula status: what is amiss".into()

@@ -13,13 +13,23 @@ use crate::{
     streams::{self, Stdout},
 };
 use kula_clock::stopwatch::now;
-use kula_records::{Columns, Export, Exported, Format, Output, Table};
+use kula_records::{Export, Exported, Format, Output, Table};
 use kula_types::span::{micros, micros_text};
 use serde_json::json;
-use std::time::Duration;
+use std::{
+    io::{self, IsTerminal, Write},
+    path::Path,
+    time::Duration,
+};
 
 pub fn run(wanted: &cli::Export, global: &Global) -> Result<Verdict, Failure> {
-    let format = wanted.format.map(Format::from).or_else(|| Format::of(&wanted.file)).unwrap_or(Format::Jsonl);
+    let format = wanted.format.map(Format::from).or_else(|| Format::of(&wanted.file));
+    let format = format.or(wanted.file.extension().is_none().then_some(Format::Jsonl)).ok_or_else(|| {
+        let file = wanted.file.display();
+        Failure::Usage(format!(
+            "an export cannot write the format of {file}; name it .jsonl, .csv or .deb822, or give --format"
+        ))
+    })?;
     let consistency = level(&wanted.consistency)?;
     let table = table_name(&wanted.table)?;
     let client = Client::new(global)?;
@@ -34,10 +44,11 @@ pub fn run(wanted: &cli::Export, global: &Global) -> Result<Verdict, Failure> {
             "--timestamps needs a table with columns, none of them called _cells; a backup keeps those of any table";
         return Err(Failure::Usage(why.into()));
     }
-    let mut output = if is_standard(&wanted.file) {
-        Output::stream(Box::new(Stdout), "standard output")
-    } else {
-        Output::file(&wanted.file)?
+    let is_streamed = is_standard(&wanted.file) || is_standard_output(&wanted.file);
+    let mut output = match is_streamed {
+        true if io::stdout().is_terminal() => Output::stream(Box::new(Terminal), "standard output"),
+        true => Output::stream(Box::new(Stdout), "standard output"),
+        false => Output::file(&wanted.file)?,
     };
     let began = now();
     let export = Export {
@@ -47,31 +58,46 @@ pub fn run(wanted: &cli::Export, global: &Global) -> Result<Verdict, Failure> {
         key: wanted.key.clone(),
         consistency,
         newest: wanted.newest,
+        has_timestamps: wanted.timestamps,
+        keeps_formulas: wanted.keep_formulas,
+        accepts_loss: wanted.accept_loss,
         observer: &ProgressLine::new("export", global),
     };
-    let written = if wanted.timestamps { export.write_with_timestamps(&mut output) } else { export.write(&mut output) };
-    let bytes = output.bytes();
-    let finished = match written {
-        Ok(exported) => output.finish().map(|()| exported),
-        Err(error) => {
-            output.abandon();
-            Err(error)
-        }
-    };
-    match finished {
+    let (written, bytes) = (export.write(&mut output), output.bytes);
+    match written.and_then(|exported| output.finish().map(|()| exported)) {
         // The records went to standard output, whose end is judged for all commands alike.
         Err(_) if !streams::is_read() => Ok(Verdict::Ok),
         Err(error) => Err(error.into()),
         Ok(exported) => {
-            let text = summary(&exported, &table, bytes, began.elapsed(), format, wanted, global);
+            let text = summary(&exported, bytes, began.elapsed(), format, wanted, global);
             // Beside the records if those go to standard output.
-            if is_standard(&wanted.file) {
+            if is_streamed {
                 errln!("{text}")
             } else {
                 outln!("{text}")
             }
             Ok(Verdict::Ok)
         }
+    }
+}
+
+/// Whether the path leads to this process's standard output, as `/dev/stdout` does.
+fn is_standard_output(path: &Path) -> bool {
+    let both = rustix::fs::stat(path).and_then(|file| Ok((file, rustix::fs::fstat(io::stdout())?)));
+    both.is_ok_and(|(file, own)| (file.st_dev, file.st_ino) == (own.st_dev, own.st_ino))
+}
+
+/// Standard output without the characters that a terminal would obey. Each write has whole records.
+struct Terminal;
+
+impl Write for Terminal {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let text = crate::commands::cql::escaped_lines(&String::from_utf8_lossy(bytes));
+        Stdout.write_all(text.as_bytes()).map(|()| bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Stdout.flush()
     }
 }
 
@@ -87,39 +113,30 @@ fn check_unmasked(client: &Client, table: &kula_records::TableName) -> Result<()
 
 fn summary(
     exported: &Exported,
-    of: &Table,
     bytes: u64,
     took: Duration,
     format: Format,
     wanted: &cli::Export,
     global: &Global,
 ) -> String {
-    let Exported { digest, expiring, turned_to_text } = exported;
+    let Exported { digest, expiring, turned_to_text, marked } = exported;
     let table = &wanted.table;
     if global.output == cli::Output::Json {
         return json!({
             "table": table, "records": digest.records, "bytes": bytes, "digest": digest.to_string(),
-            "format": format.name(), "turned_to_text": turned_to_text, "expiring": expiring,
+            "format": format.name(), "turned_to_text": turned_to_text, "expiring": expiring, "marked": marked,
             "seconds": took.as_secs_f64(),
         })
         .to_string();
     }
     let (records, size, took) = (many(digest.records, "record"), print::bytes(bytes), micros_text(micros(took)));
     let mut text = format!("exported {records} of {table}, {size} of {format}, in {took}\ndigest {digest}");
-    if wanted.format.is_none() && Format::of(&wanted.file).is_none() && Format::of_input(&wanted.file).is_some() {
-        text.push_str("\nnote: despite its name the file holds uncompressed jsonl; import it with --format jsonl");
-    }
-    if *turned_to_text > 0 {
-        let fields = many(*turned_to_text, "field");
-        text.push_str(&format!("\nnote: {fields} held no text and would come back as text; jsonl keeps them"));
-    }
-    if of.can_have_stamps() && !wanted.timestamps && !of.columns.as_ref().is_some_and(Columns::has_counters) {
-        let ttls =
-            if *expiring > 0 { format!(", and lacks the TTLs of {}", many(*expiring, "row")) } else { String::new() };
-        text.push_str(&format!("\nnote: the file has no write times{ttls}; --timestamps keeps them"));
-    } else if *expiring > 0 {
-        let records = many(*expiring, "record");
-        text.push_str(&format!("\nnote: {records} will expire in the table; jsonl without --key would say when"));
+    for (count, noun, what) in [
+        (marked, "cell", "marked with an apostrophe against formulas; --keep-formulas writes them as stored"),
+        (turned_to_text, "field", "turned into text"),
+        (expiring, "record", "written without expiry"),
+    ] {
+        text.extend((*count > 0).then(|| format!("\n{} {what}", many(*count, noun))));
     }
     text
 }

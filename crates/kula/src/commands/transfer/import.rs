@@ -31,6 +31,10 @@ pub fn run(wanted: &Import, global: &Global) -> Result<Verdict, Failure> {
         true => table::with_columns(&client, &nodes, wanted, &mut source, format, global)?,
         false => table::find_or_make(&client, &nodes, wanted, &mut source, format, global)?,
     };
+    if wanted.verify && table.columns.is_some() {
+        // The comparison of rows that have further columns reads the file again.
+        source.keep()?;
+    }
     let import = kula_records::Import {
         source,
         format,

@@ -92,7 +92,6 @@ impl Observer for ProgressLine {
                 errln!("resuming: {} of {source} are stored already", many(records, "record"))
             }
             Notice::StartsOver { why } if self.is_human => errln!("beginning at the beginning: {why}"),
-            Notice::ReadAs { source, note } => errln!("note: {source}, {note}"),
             Notice::Resumes { .. } | Notice::StartsOver { .. } => {}
         }
     }

@@ -40,10 +40,6 @@ impl Summary<'_> {
                 lines.push(format!("{} {what}", many(count, "record")));
             }
         }
-        lines.extend(
-            (totals.doubtful > 0)
-                .then(|| format!("{} changed or guessed, as the notes say", many(totals.doubtful, "value"))),
-        );
         for (why, &count) in &totals.retries {
             lines.push(format!("{} tried again: {why}", many(count, "put")));
         }
@@ -60,7 +56,7 @@ impl Summary<'_> {
             "table": self.table, "records": totals.records, "keys": totals.digest.records, "bytes": totals.bytes,
             "digest": totals.digest.to_string(), "resumed": totals.resumed, "left_out": totals.left_out, "expired": totals.expired,
             "failures": totals.retries.values().sum::<u64>(), "failures_by": totals.retries, "seconds": totals.took.as_secs_f64(), "nodes": self.nodes,
-            "consistency": self.consistency, "repeated": self.repeated(), "doubtful": totals.doubtful, "notes": totals.notes,
+            "consistency": self.consistency, "repeated": self.repeated(),
             "read_back": read_back.iter().map(read_back_json).collect::<Vec<_>>(),
         })
     }

@@ -5,9 +5,7 @@ use crate::{
     cli::{Global, Import, Output},
     client::{Client, Failure, JSON},
 };
-use kula_records::{
-    Defined, Format, Nodes, RequestError, Source, Table, TableName, TransferError, define_columns_skipping,
-};
+use kula_records::{Defined, Format, Nodes, RequestError, Source, Table, TableName, TransferError, define_columns};
 
 /// The target of an import without `-t`: a keyspace of three copies, last writer wins.
 const DEFAULT: &str = "demo.packages";
@@ -26,7 +24,7 @@ pub fn find_or_make(
     if wanted.table.is_some() || found.is_ok() {
         return Ok(found?);
     }
-    source.check_first_record(format, wanted.key.as_deref(), wanted.skip_bad)?;
+    source.check_start(format, wanted.key.as_deref(), &Table::planned(table.clone(), None), wanted.skip_bad)?;
     if make(client, &table)? && global.output == Output::Human {
         errln!("created the table {DEFAULT}: last writer wins, 3 copies where there are 3 nodes");
     }
@@ -43,8 +41,7 @@ pub fn with_columns(
     global: &Global,
 ) -> Result<Table, Failure> {
     let name = table_name(wanted.table.as_deref().unwrap_or(DEFAULT))?;
-    let mut define =
-        || define_columns_skipping(nodes, name.clone(), source, format, wanted.key.as_deref(), wanted.skip_bad);
+    let mut define = || define_columns(nodes, name.clone(), source, format, wanted.key.as_deref(), wanted.skip_bad);
     let Defined { table, is_new, added } = match define() {
         Err(TransferError::Request(RequestError::Problem(problem)))
             if problem["code"] == "K0401" && wanted.table.is_none() =>
