@@ -70,8 +70,8 @@ fn only_written(states: &[Option<Keyspace>], name: &str) -> Option<(Table, Table
 }
 
 /// The two times of a restore, which must not lie after the one that was asked for.
-pub fn promise(ended: &Ended, asked: i64) -> Outcome<(i64, i64)> {
-    let is_done = ended.is(0) || (ended.is(3) && ended.says(EARLY) && items(&ended.json()["gaps"]).next().is_none());
+pub fn promise(ended: &Ended, asked: i64, is_early: bool) -> Outcome<(i64, i64)> {
+    let is_done = if is_early { ended.is(3) && items(&ended.json()["gaps"]).next().is_none() } else { ended.is(0) };
     match ["complete_until", "nothing_after"].map(|name| time(&ended.json()[name])) {
         [Some(until), Some(after)] if is_done && until <= after && after <= asked => Ok((until, after)),
         _ => wrong(format!("the time must be restored, and the command ended with {ended}")),
@@ -92,7 +92,8 @@ pub fn table(drill: &mut Drill, from: i64, written: Option<String>) -> Outcome {
     let new_name = drill.fresh_name("p");
     let command = format!("{} --table {KEYSPACE}.{name} --as {new_name}", line(asked, &target.flag));
     let mut ended = drill.run(&command)?;
-    if asked != target.time && ended.is(1) && ended.says(EARLY) {
+    let is_early = asked != target.time && ended.is(1) && ended.says(EARLY);
+    if is_early {
         drill.count("archive: times refused, because their mark is early");
         ended = drill.run(&format!("{command} --accept-loss"))?;
         if items(&ended.json()["gaps"]).next().is_some() && !is_listed(drill, asked)? {
@@ -112,7 +113,7 @@ pub fn table(drill: &mut Drill, from: i64, written: Option<String>) -> Outcome {
             wrong(format!("a listed time is refused: {ended}"))
         };
     }
-    let (until, after) = promise(&ended, asked)?;
+    let (until, after) = promise(&ended, asked, is_early)?;
     let Some((least, most)) = only_written(&states(drill, until, after), &name) else {
         if asked == target.time {
             return wrong(format!(
@@ -154,7 +155,7 @@ pub fn cluster(drill: &mut Drill) -> Outcome {
     let keyspace = states(drill, target.time, target.time).remove(0);
     (drill.archive, drill.consumers) = (None, Vec::new());
     drill.lose_cluster(size)?;
-    promise(&drill.run(&line(target.time, &target.flag))?, target.time)?;
+    promise(&drill.run(&line(target.time, &target.flag))?, target.time, false)?;
     drill.keyspace = keyspace;
     drill.table_names().try_for_each(|name| drill.check_each_replica(&name))?;
     drill.check_all()?;

@@ -139,7 +139,7 @@ impl Story<'_, '_> {
         let name = self.drill.fresh_name("earlier");
         let ended =
             self.drill.run(&format!("{} --table {KEYSPACE}.{TABLE} --as {name}", archive::restore::line(time, "")))?;
-        let (until, after) = archive::restore::promise(&ended, time)?;
+        let (until, after) = archive::restore::promise(&ended, time, false)?;
         let rows = self.rows(&name)?;
         let behind = Duration::from_micros(time.abs_diff(until));
         self.drill.tell(format!("{name} has {} rows, complete until {behind:.1?} before that time", rows.len()));
