@@ -1,4 +1,4 @@
-//! What a store shows of a cluster after the source of a restore. The restore gives nobody more access than that (ADR 0092).
+//! A cluster's roles and schemas from after the source of a restore, which limit the access that the restore gives (ADR 0092).
 
 use crate::{Backup, BackupError, Repository, backup::if_readable, masks};
 use kula_access::Roles;

@@ -43,6 +43,11 @@ impl Ring {
         self.format >= 8
     }
 
+    /// Whether all members apply the later masks and revocations of a store when they restore its backup.
+    pub fn restores_later_access(&self) -> bool {
+        self.format >= 8
+    }
+
     /// Whether members read the hashes of SHA-crypt among the roles.
     pub fn reads_sha_crypt(&self) -> bool {
         self.format >= 8

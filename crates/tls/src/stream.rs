@@ -28,7 +28,7 @@ pub(crate) type Renew = Box<dyn Fn(Arc<Proof>) -> BoxFuture<'static, ()> + Send>
 
 pub(crate) struct Open {
     stream: TlsStream<Socket>,
-    /// None if this node does not watch the other side's certificate.
+    /// The other side's certificate, if this node watches it.
     proof: Option<Arc<Proof>>,
     renew: Option<Renew>,
     renewal: Option<BoxFuture<'static, ()>>,

@@ -86,8 +86,8 @@ pub(super) fn run(
     {
         return Err(BackupError::refused("a restore needs a new cluster, and this node has data or a changed schema"));
     }
-    // Members of an earlier release would join the whole roles, so until then the command line refuses to lose a revocation.
-    let has_old_access = sources.is_some_and(|it| it.old_access) || !node.ring.load().checks_restored_rows();
+    // Members of an earlier release would join the whole roles, so the command line refuses such a restore if it loses a revocation.
+    let has_old_access = sources.is_some_and(|it| it.old_access) || !node.ring.load().restores_later_access();
     let later = if has_old_access { Later::default() } else { repository.later(&backup)? };
     store_state(&*node.disk, job, Stage::Begun)?;
     let ring = restore_schema(context, job, &backup)?;

@@ -35,11 +35,11 @@ const SECONDS: Range<u64> = 1_000_000_000..4_000_000_000;
 
 /// The reason why a field gives no value.
 pub(super) enum Fault {
-    /// Only its record is faulty.
+    /// Only the field's record is faulty.
     Unreadable(String),
-    /// It has two readings, and a later record may show which one is meant.
+    /// The field has two readings, and a later record may show which one is meant.
     Doubt(String),
-    /// It has two readings, and only the user can choose.
+    /// The field has two readings, and only the user can choose.
     Stop(&'static str),
 }
 
