@@ -143,7 +143,6 @@ impl Access {
     }
 
     /// As `admit`, for front ends. A refusal counts for the role and the address in `kula top`.
-    #[doc(hidden)]
     #[inline]
     pub fn admit_from(
         &self,

@@ -126,7 +126,6 @@ impl<A: Actor<Context = KulaContext<A>>> KulaContext<A> {
     }
 
     /// Labels the messages of type `M` in metrics and logs, so that each kind of request keeps the label of an earlier release.
-    #[doc(hidden)]
     pub fn count_as<M: 'static>(&mut self, label_of: fn(&M) -> &'static str) {
         self.labels.retain(|(known, _)| *known != TypeId::of::<M>());
         self.labels.push((TypeId::of::<M>(), Box::new(move |message| message.downcast_ref().map(label_of))));

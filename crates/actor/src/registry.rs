@@ -90,19 +90,16 @@ impl Registry {
     }
 
     /// The settings that an operator has replaced since the start.
-    #[doc(hidden)]
     pub fn tunables(&self) -> &Arc<crate::Tunables> {
         &self.shared.tunables
     }
 
     /// Lets the layers that know tables only by their ids name them in the log. Only the first call counts.
-    #[doc(hidden)]
     pub fn name_tables_with(&self, names: impl Fn(TableId) -> Option<String> + Send + Sync + 'static) {
         self.shared.table_names.get_or_init(|| Box::new(names));
     }
 
     /// `KEYSPACE.TABLE`; None for a table that the schema lacks, such as one of votes or guests.
-    #[doc(hidden)]
     pub fn table_name(&self, table: TableId) -> Option<String> {
         self.shared.table_names.get()?(table)
     }
@@ -113,13 +110,11 @@ impl Registry {
     }
 
     /// The turns of the node's clients.
-    #[doc(hidden)]
     #[inline]
     pub fn turns(&self) -> &Turns {
         &self.shared.turns
     }
 
-    #[doc(hidden)]
     #[inline]
     pub fn partition_limits(&self) -> &PartitionLimits {
         &self.shared.partition_limits
@@ -192,7 +187,6 @@ impl Registry {
     }
 
     /// Removes the series of a metric for whose value of `label` `stays` is false. No series is made meanwhile.
-    #[doc(hidden)]
     pub fn retain_series(&self, name: &str, label: &str, stays: impl Fn(&str) -> bool) {
         self.metrics().retain(name, label, stays);
     }

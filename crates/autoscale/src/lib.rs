@@ -11,7 +11,6 @@ pub mod limits;
 mod machine;
 mod messages;
 pub mod provisioner;
-#[doc(hidden)]
 pub mod rollout;
 mod signals;
 mod simulate;

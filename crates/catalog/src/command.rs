@@ -13,7 +13,6 @@ use std::{collections::BTreeSet, sync::Arc};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
-#[doc(hidden)]
 pub enum Command {
     CreateKeyspace {
         name: Name,
@@ -131,7 +130,6 @@ pub enum Command {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[doc(hidden)]
 pub struct NewMask {
     pub column: Identifier,
     /// The column's type when the mask's arguments were checked.
@@ -142,7 +140,6 @@ pub struct NewMask {
 
 /// The fields of a new `kula_schema::RestoreRecord`.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[doc(hidden)]
 pub struct RestoreAttempt {
     pub source: RestoreSource,
     pub sources: Option<String>,

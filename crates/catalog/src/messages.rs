@@ -14,7 +14,6 @@ pub type SchemaHandle = Snapshot<Schema>;
 /// Changes the schema.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
-#[doc(hidden)]
 pub struct Submit {
     pub command: Command,
     pub reply: Reply<Result<Changed, CatalogError>>,
@@ -23,7 +22,6 @@ pub struct Submit {
 /// Says whether members have confirmed this node's schema. Changes wait until they have.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
-#[doc(hidden)]
 pub struct SetState(pub crate::SchemaState);
 
 /// Pulls the schema of a node that uses an unknown table.

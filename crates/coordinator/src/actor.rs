@@ -230,26 +230,22 @@ impl Coordinators {
     }
 
     /// A meter of tables for another actor that serves clients.
-    #[doc(hidden)]
     pub fn table_usage(&self, registry: &Registry) -> TableUsage {
         TableUsage::new(registry, self.clock.clone())
     }
 
     /// The turns that front ends take for their clients' requests.
-    #[doc(hidden)]
     #[inline]
     pub fn turns(&self) -> &Turns {
         self.registry.turns()
     }
 
-    #[doc(hidden)]
     #[inline]
     pub fn has_partition_limits(&self) -> bool {
         self.registry.partition_limits().has_any()
     }
 
     /// Counts a client's request for a partition, or returns the guardrail that refuses it.
-    #[doc(hidden)]
     #[inline]
     pub fn admit_partition(&self, table: &Table, key: &PartitionKey) -> Result<(), PartitionLimit> {
         if !self.has_partition_limits() {
@@ -260,7 +256,6 @@ impl Coordinators {
     }
 
     /// Asks each coordinator for the replicas that its reads avoid. A busy one drops the question.
-    #[doc(hidden)]
     pub fn avoided(&self) -> Vec<Pending<Vec<NodeId>>> {
         let ask = |handle: &ActorRef<CoordinatorActor>| {
             let (reply, answer) = Reply::pair();
@@ -320,7 +315,6 @@ impl Coordinators {
     }
 
     /// As `check_available`, with the fallbacks that a write may use.
-    #[doc(hidden)]
     pub fn check_writable(
         &self,
         table: &Arc<Table>,
@@ -362,7 +356,6 @@ impl Coordinators {
     }
 
     /// Hands a write to the coordinator of its key. The write's reply carries the answer or the refusal.
-    #[doc(hidden)]
     pub fn write_key(&self, write: KeyWrite) {
         let message = submitted::Write { at: self.clock.mono(), write: Box::new(write) };
         if let Err(refused) = self.handle_of(&message.write.key).try_tell(message) {
@@ -371,7 +364,6 @@ impl Coordinators {
     }
 
     /// As `write_key`.
-    #[doc(hidden)]
     pub fn read_key(&self, read: KeyRead) {
         let message = submitted::Read { at: self.clock.mono(), read: Box::new(read) };
         if let Err(refused) = self.handle_of(&message.read.key).try_tell(message) {
@@ -380,7 +372,6 @@ impl Coordinators {
     }
 
     /// As `write_key`. First pages of a table are spread over the coordinators by submission time.
-    #[doc(hidden)]
     pub fn list_keys(&self, scan: KeysScan) {
         let message = submitted::Scan { at: self.clock.mono(), scan };
         let handle = message.scan.after.as_ref().map_or_else(|| self.handle_at(message.at), |key| self.handle_of(key));
@@ -390,7 +381,6 @@ impl Coordinators {
     }
 
     /// As `list_keys`.
-    #[doc(hidden)]
     pub fn list_rows(&self, scan: RowsScan) {
         let message = submitted::ScanRows { at: self.clock.mono(), scan };
         let handle = match &message.scan.from {
@@ -403,7 +393,6 @@ impl Coordinators {
     }
 
     /// As `list_keys`.
-    #[doc(hidden)]
     pub fn search(&self, search: IndexSearch) {
         let message = submitted::SearchRows { at: self.clock.mono(), search };
         if let Err(refused) = self.handle_at(message.at).try_tell(message) {

@@ -63,13 +63,11 @@ mod under_a_seal;
 mod write;
 
 pub use actor::{CoordinatorActor, Coordinators, Spawn, spawn};
-#[doc(hidden)]
 pub use answer_cost::AnswerCost;
 pub use cancellation::Cancellation;
 pub use config::{ConfigError, CoordinatorConfig, RetryBudget};
 pub use error::{Applied, CoordinatorError};
 pub use events::Operation;
-#[doc(hidden)]
 pub use isolation::{Isolation, Snapshot};
 pub use messages::{
     Change, ClientDate, Counted, Delta, DeltaKind, IndexSearch, KeyRead, KeyWrite, KeysScan, ReadAnswer, ReadForm,
@@ -85,6 +83,5 @@ pub use report::{ReplicaOutcome, ReplicaReport};
 pub use row_change::{CellChange, RowAction, RowChange};
 pub use rows::Gathered;
 pub use siblings::{ForeignKey, ShownSibling, ShownSiblings, context_of_register, shown_siblings};
-#[doc(hidden)]
 pub use table_usage::TableUsage;
 pub use write::{Stamper, Stamping, above_seal, above_truncates, check_rows, check_sizes, check_truncate};

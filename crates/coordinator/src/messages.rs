@@ -12,7 +12,6 @@ use std::{ops::Bound, sync::Arc, time::Duration};
 /// Change one partition.
 #[derive(Debug)]
 #[non_exhaustive]
-#[doc(hidden)]
 pub struct KeyWrite {
     pub table: Arc<Table>,
     /// 1 to `kula_types::limits::KEY_BYTES_MAX` bytes.
@@ -158,7 +157,6 @@ pub struct WriteAnswer {
 /// Read one partition, or some of its rows.
 #[derive(Debug)]
 #[non_exhaustive]
-#[doc(hidden)]
 pub struct KeyRead {
     pub table: Arc<Table>,
     /// As in `KeyWrite`.
@@ -192,7 +190,6 @@ pub struct KeyRead {
 
 /// The part of a partition that a read wants, with the reply for an answer of that form.
 #[derive(Debug)]
-#[doc(hidden)]
 pub enum ReadForm {
     Whole(Reply<Result<ReadAnswer, CoordinatorError>>),
     /// A page of the rows of an LWW table.
@@ -232,7 +229,6 @@ impl KeyRead {
 
 /// The treatment of the tombstones that a read of rows passes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[doc(hidden)]
 pub enum Tombstones {
     #[default]
     Dropped,
@@ -247,7 +243,6 @@ pub enum Tombstones {
 /// A page of rows, with the figures of its read.
 #[derive(Debug)]
 #[non_exhaustive]
-#[doc(hidden)]
 pub struct Counted<T> {
     pub page: T,
     /// The tombstones that the read has passed; 0 without `Tombstones::Counted`.
@@ -320,7 +315,6 @@ pub struct RowsAnswer {
 /// List a table's partitions in the order of (token, key).
 #[derive(Debug)]
 #[non_exhaustive]
-#[doc(hidden)]
 pub struct KeysScan {
     pub table: Arc<Table>,
     /// The last key of the previous page, which need not exist any more. None for the first page.
@@ -384,7 +378,6 @@ pub struct ScanEntry {
 /// List the rows of an LWW table between two tokens, in the order of (token, key), and of clustering.
 #[derive(Debug)]
 #[non_exhaustive]
-#[doc(hidden)]
 pub struct RowsScan {
     pub table: Arc<Table>,
     pub from: ScanPosition,
@@ -469,7 +462,6 @@ pub struct ScanRowsAnswer {
 /// Find the candidates of an index up to a token: the union of those that the owners report. The caller reads their rows.
 #[derive(Debug)]
 #[non_exhaustive]
-#[doc(hidden)]
 pub struct IndexSearch {
     pub table: Arc<Table>,
     pub query: IndexQuery,

@@ -6,7 +6,6 @@ use kula_types::{Mono, TableId};
 use kula_usage::{Access, TableMeters};
 use std::sync::Arc;
 
-#[doc(hidden)]
 pub struct TableUsage {
     meters: TableMeters,
     clock: Arc<dyn Clock>,

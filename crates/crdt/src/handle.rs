@@ -143,7 +143,6 @@ impl Crdts {
     }
 
     /// The rest of `apply`. Without `wants_reports`, the answer may lack the list of replicas.
-    #[doc(hidden)]
     pub async fn carry_out(
         &self,
         request: Request,

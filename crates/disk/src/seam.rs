@@ -82,12 +82,10 @@ pub trait Disk: Send + Sync + 'static {
     fn salt(&self) -> Result<u64, DiskError>;
 
     /// Runs all tasks, and returns when they have ended. A real disk gives each its own thread, so that their waits overlap.
-    #[doc(hidden)]
     fn run_all(&self, tasks: &mut [&mut (dyn FnMut() + Send)]) {
         tasks.iter_mut().for_each(|task| task());
     }
     /// The master key that opens this disk; None if it does not encrypt.
-    #[doc(hidden)]
     fn master_key_id(&self) -> Option<KeyId> {
         None
     }

@@ -73,7 +73,6 @@ pub struct Feeds {
 }
 
 impl Feeds {
-    #[doc(hidden)]
     pub fn of_node(node: Node, coordinators: Coordinators) -> Feeds {
         Feeds {
             started: node.clock.mono(),
@@ -90,7 +89,6 @@ impl Feeds {
     }
 
     /// Lets the status list the open feeds.
-    #[doc(hidden)]
     pub fn report_to(&self, operator: &kula_operator::Operator) {
         let roster = self.roster.clone();
         kula_operator::watch_feeds(operator, Box::new(move || roster.reports()));

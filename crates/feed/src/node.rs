@@ -12,7 +12,6 @@ use kula_transport::Peers;
 use kula_types::NodeId;
 use std::sync::Arc;
 
-#[doc(hidden)]
 pub struct Node {
     pub me: NodeId,
     pub clock: Arc<ClusterClock>,

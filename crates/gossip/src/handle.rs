@@ -65,7 +65,6 @@ impl Gossip {
     }
 
     /// Lets a large cluster gossip by pushes and summaries, which releases before cluster format 6 do not know.
-    #[doc(hidden)]
     pub fn allow_summaries(&self) {
         self.tell(|settings| settings.may_summarise = true);
     }

@@ -10,7 +10,6 @@ const PARTITION_BITS: u32 = 64 - kula_placement::limits::PARTITIONS_MAX.ilog2();
 
 /// A summary of the hints and guests that this node keeps for one target.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Hinted {
     pub target: NodeId,
     /// A superset of the tables and tokens of the undelivered hints.

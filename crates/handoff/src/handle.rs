@@ -88,7 +88,6 @@ impl Handoff {
     }
 
     /// As `find_owed`, with all such nodes and their tokens.
-    #[doc(hidden)]
     pub fn find_hinted(&self, reply: Reply<Vec<crate::Hinted>>) {
         match &self.actor {
             // A refusal drops the reply.

@@ -5,7 +5,6 @@
 
 mod analyzer;
 pub mod codes;
-#[doc(hidden)]
 pub mod encoded_ranges;
 mod extract;
 mod fingerprints;

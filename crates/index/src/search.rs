@@ -12,7 +12,6 @@ pub type TermRange = Range<Vec<u8>>;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
-#[doc(hidden)]
 pub struct IndexQuery {
     pub index: IndexId,
     pub sought: Sought,
@@ -35,7 +34,6 @@ impl IndexQuery {
 
 /// The candidates that a search wants, and the order in which it chooses them.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[doc(hidden)]
 pub enum Sought {
     /// The first rows in token order with a term in one of the ranges. Each candidate is the key of a `Place`.
     Terms(Vec<TermRange>),
@@ -59,7 +57,6 @@ impl Sought {
 /// The answer of a shard or a replica to a search.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
-#[doc(hidden)]
 pub struct CandidatePage {
     /// Ascending keys, as `Sought` describes them.
     pub keys: Vec<DecoratedKey>,

@@ -11,7 +11,6 @@ pub enum Secondary {
     Coded(Index, SearchMode),
     View(ViewKey),
     /// The fingerprints of an SSTable's rows, which storage adds to the indexes of a table with vectors.
-    #[doc(hidden)]
     Fingerprints,
 }
 

@@ -54,13 +54,11 @@ impl Index {
     }
 
     /// The search for any of these values.
-    #[doc(hidden)]
     pub fn query_one_of<'a>(&self, values: impl Iterator<Item = &'a [u8]>) -> IndexQuery {
         self.of_forms(values.map(|value| self.form_of(value)))
     }
 
     /// The search for an entry of a map.
-    #[doc(hidden)]
     pub fn query_entry(&self, key: &[u8], value: &[u8]) -> IndexQuery {
         let mut form = Vec::new();
         let has_key = matches!(&self.ty, Type::Map(ty, _) if put_sortable(ty, key, &mut form).is_ok());
@@ -68,7 +66,6 @@ impl Index {
     }
 
     /// The search for the values between two bounds. It is complete only without an analyzer, which changes their order.
-    #[doc(hidden)]
     pub fn query_between(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> IndexQuery {
         let edge = |bound: Bound<&[u8]>, is_above: bool| {
             let (Bound::Included(value) | Bound::Excluded(value)) = bound else { return None };
@@ -80,7 +77,6 @@ impl Index {
     }
 
     /// The search for the texts with a prefix, which is not empty.
-    #[doc(hidden)]
     pub fn query_prefix(&self, prefix: &[u8]) -> IndexQuery {
         // The form of a text ends with two zeros, and UTF-8 has no byte FF.
         let start = self.form_of(prefix).and_then(|form| form.strip_suffix(&[0, 0]).map(<[u8]>::to_vec));
@@ -118,7 +114,6 @@ impl Index {
     }
 
     /// Whether a version of a row has at most one term, which no change of the schema alters.
-    #[doc(hidden)]
     pub fn has_one_term(&self) -> bool {
         self.part == Part::Whole && !self.may_be_unsortable()
     }

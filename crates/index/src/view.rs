@@ -179,13 +179,11 @@ impl ViewKey {
         place(&values(&self.partition_key), &values(&self.clustering)).map(Some)
     }
 
-    #[doc(hidden)]
     pub fn base_token(&self, key: &PartitionKey) -> Token {
         (self.base.token_of)(key)
     }
 
     /// Whether the view cannot show a row because its key there passes the limits of length.
-    #[doc(hidden)]
     pub fn is_too_long(&self, key: &PartitionKey, row: &[u8], cell: &[u8]) -> bool {
         key.as_bytes().len() + row.len() + cell.len() > SHORT_BYTES
             && matches!(self.place(key, row, cell), Err(ValueError::KeyLength { .. } | ValueError::StoredLength { .. }))
@@ -193,7 +191,6 @@ impl ViewKey {
 
     /// Writes the clustering key of `place` for a view that `keeps_partitions`, without an allocation. False if the row has no
     /// place, or if `may_begin` rejects the first columns of its key. `values` is scratch memory.
-    #[doc(hidden)]
     pub fn put_clustering(
         &self,
         (key, row, cell): (&PartitionKey, &[u8], &[u8]),
@@ -248,7 +245,6 @@ impl ViewKey {
     }
 
     /// The search for the first terms of these ranges in `order`. The ranges ascend, and are not empty.
-    #[doc(hidden)]
     pub fn query(&self, ranges: &[TermRange], order: Order) -> IndexQuery {
         IndexQuery::new(self.id, Sought::View { ranges: ranges.to_vec(), order })
     }

@@ -111,7 +111,6 @@ pub fn value<'a>(
 }
 
 /// Appends the `value_of_slices`, and returns whether there is one. A set or a map needs no buffer of its own.
-#[doc(hidden)]
 pub fn append_value<'a>(
     ty: &Type,
     cells: impl Iterator<Item = (&'a [u8], &'a [u8])>,

@@ -5,7 +5,6 @@ use std::{ops::RangeInclusive, sync::Arc};
 
 /// Invariant: the ranges are sorted and apart, and none is empty. Clones are cheap.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct ColumnSet(Option<Arc<[RangeInclusive<u64>]>>);
 
 impl ColumnSet {

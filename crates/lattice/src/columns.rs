@@ -30,13 +30,11 @@ impl Row {
     }
 
     /// The bytes of paths and values that `Columns::whole_bytes_max` is compared with.
-    #[doc(hidden)]
     pub fn whole_bytes(&self) -> usize {
         self.cells.iter().map(|(id, cell)| id.path.len() + cell.lww.as_ref().map_or(0, |lww| lww.body.len())).sum()
     }
 
     /// Adds the trace to a row that was copied without some columns.
-    #[doc(hidden)]
     pub fn mark_narrowed(&mut self) {
         self.cells.insert(TRACE, trace());
     }
@@ -62,7 +60,6 @@ impl Row {
     }
 
     /// The narrowed form of a row with this head, of which `cells` are those that the read needs. The row has `count` cells.
-    #[doc(hidden)]
     #[must_use]
     pub fn narrowed_to(&self, mut cells: SortedMap<CellId, Cell>, count: usize, columns: &Columns) -> Row {
         if columns.named().since.is_some() {
@@ -145,7 +142,6 @@ impl Partition {
 
     /// Narrows each row that is narrowed in `other`, even if it is small or missing here. The two then differ only in
     /// what the read needs.
-    #[doc(hidden)]
     pub fn narrow_like(&mut self, other: &Partition, columns: &Columns) {
         let narrow = |row: &mut Row| {
             row.leave_out(columns);
@@ -160,7 +156,6 @@ impl Partition {
     }
 
     /// The partition without traces, for a reader that does not ask which rows exist.
-    #[doc(hidden)]
     #[must_use]
     pub fn untraced(mut self) -> Partition {
         if self.is_narrowed() {

@@ -77,7 +77,6 @@ impl Partition {
 
 impl SlicePage {
     /// The digest of the rows and of the slice that they cover. A page that ends earlier says nothing about the rest.
-    #[doc(hidden)]
     pub fn digest(&self) -> Digest {
         let mut walk = Walk { hash: Hasher::default(), position: Position::Nowhere };
         walk.bytes(&self.partition.digest(None).0.to_le_bytes());
@@ -152,7 +151,6 @@ impl RowDigests {
     }
 
     /// The sum of the digests that `next` returns, modulo 2^128; None if it returns none.
-    #[doc(hidden)]
     pub fn next_sum(&mut self, part: &Partition, slice: &Slice) -> Option<u128> {
         let over_all = part.floor_over_all(self.table_floor);
         let plain = part.unhidden_rows(over_all).filter(|_| part.ranges.is_empty() && self.range_floor.is_none());

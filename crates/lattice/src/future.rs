@@ -19,7 +19,6 @@ fn has_expired(exp: Option<Timestamp>, purged: Horizon) -> bool {
 
 impl Partition {
     /// As `purge`, for the floors and expired values with a timestamp above the horizon's date. Returns whether there was one.
-    #[doc(hidden)]
     pub fn purge_future(&mut self, table_floor: Option<Key>, purged: Horizon) -> bool {
         if !self.has_future(purged) {
             return false;

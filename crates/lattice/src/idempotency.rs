@@ -133,7 +133,6 @@ fn kept(id: OpId) -> Duration {
 pub const OF_DELETE: Option<Timestamp> = Some(Timestamp::MIN);
 
 /// Whether a write with this timestamp may have a record that a merge at the time `now` would keep.
-#[doc(hidden)]
 pub fn may_be_recorded(written: Timestamp, now: Timestamp) -> bool {
     !is_stub_time(Some(written.saturating_add(OPERATION_KEPT)), Some(now))
 }

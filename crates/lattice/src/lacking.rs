@@ -12,7 +12,6 @@ impl Partition {
     /// This copy without the tombstones and cells that `held` has or hides. If `held` is only a part of the replica's
     /// state, the result can have more than the replica lacks, but never less.
     #[must_use]
-    #[doc(hidden)]
     pub fn lacking_in(mut self, held: &Partition) -> Partition {
         self.floor.take_if(|floor| Some(*floor) <= held.floor);
         self.ranges = self.ranges.above(held.floor).exceeding(&held.ranges);

@@ -61,7 +61,6 @@ pub use page::{SliceLimit, SlicePage};
 pub use partition::Partition;
 pub use ranges::RangeFloors;
 pub use register::{Absent, Body, Lww};
-#[doc(hidden)]
 pub use restored::{RestoredGroup, RestoredId};
 pub use row::Row;
 pub use seen::{Run, Seen};

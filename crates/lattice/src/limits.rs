@@ -21,7 +21,6 @@ pub const CONTEXT_BYTES_MAX: usize = CONTEXT_TEXT_BYTES_MAX / 4 * 3;
 /// gets there only while no quorum of its owners can fold it.
 pub const ENTRIES_MAX: usize = 16_384;
 /// Entries of a cell in one memtable or SSTable from which its owner counts them all.
-#[doc(hidden)]
 pub const ENTRIES_MANY: usize = ENTRIES_MAX / 4;
 /// Amount from which an owner computes a cell's sum before it takes an addition. A million smaller ones fit 64 bits.
 pub(crate) const AMOUNT_LARGE: u128 = 1 << 43;
@@ -37,11 +36,9 @@ const _: () = assert!(CONTEXT_BYTES_MAX < MUTATION_BYTES_MAX);
 /// Largest row of few cells that stays encoded. Such rows are copied, while the values of larger ones are shared with their buffer.
 pub const ENCODED_ROW_BYTES_MAX: usize = 16 << 10;
 /// Largest row that stays encoded because it has many cells.
-#[doc(hidden)]
 pub const ENCODED_CELLS_BYTES_MAX: usize = 64 << 10;
 
 /// Largest row of so many cells that stays encoded. The structs of a cell cost more than a copy of 512 bytes.
-#[doc(hidden)]
 pub fn encoded_bytes_max(cells: usize) -> usize {
     cells.saturating_mul(512).clamp(ENCODED_ROW_BYTES_MAX, ENCODED_CELLS_BYTES_MAX)
 }

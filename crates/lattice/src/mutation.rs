@@ -54,7 +54,6 @@ impl Mutation {
 
     /// The same write under a later epoch, with its own timestamps. Each new dot replaces the old one, so a replica that has
     /// the old write too does not count it twice.
-    #[doc(hidden)]
     pub fn renewed(mut self, epoch: u32) -> Option<Mutation> {
         let (old, previous) = (self.mid, self.previous);
         let in_epoch = |dot: Dot| Dot::new(dot.actor(), epoch, dot.seq()).ok();

@@ -15,7 +15,6 @@ pub struct Columns(Arc<(Vec<ColumnId>, NamedCells)>);
 
 /// The contents of `Columns`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct NamedCells {
     /// In `Columns` these ascend, and have no cell in common.
     pub ranges: Vec<CellRange>,
@@ -29,7 +28,6 @@ pub struct NamedCells {
 
 /// The cells of one column from one path through another.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct CellRange {
     pub first: CellId,
     /// The last path in the range; None for the end of the column.
@@ -111,20 +109,17 @@ impl Columns {
         self.ids().binary_search(&column).is_ok()
     }
 
-    #[doc(hidden)]
     pub fn named(&self) -> &NamedCells {
         &self.0.1
     }
 
     /// The same cells, with another `NamedCells::since`.
-    #[doc(hidden)]
     #[must_use]
     pub fn since(&self, since: Option<Timestamp>) -> Columns {
         NamedCells { since, ..self.named().clone() }.into()
     }
 
     /// Whether `above` can make these columns. Nodes before cluster format 7 know no others.
-    #[doc(hidden)]
     pub fn are_whole_columns(&self) -> bool {
         let NamedCells { ranges, other_cells_max, since, .. } = self.named();
         let is_whole = |range: &CellRange| range.first.path.is_empty() && range.last_path.is_none();
@@ -132,7 +127,6 @@ impl Columns {
     }
 
     /// Whether a row with these sizes is narrowed.
-    #[doc(hidden)]
     pub fn narrows(&self, whole_bytes: usize, other_cells: usize) -> bool {
         whole_bytes > self.named().whole_bytes_max || other_cells > self.named().other_cells_max
     }
@@ -145,7 +139,6 @@ impl Columns {
     }
 
     /// Whether the read names this cell.
-    #[doc(hidden)]
     #[inline]
     pub fn names(&self, column: ColumnId, path: &[u8]) -> bool {
         let ranges = &self.named().ranges;
@@ -154,13 +147,11 @@ impl Columns {
     }
 
     /// Whether the read needs the parts with this timestamp in all columns.
-    #[doc(hidden)]
     #[inline]
     pub fn is_recent(&self, timestamp: Option<Timestamp>) -> bool {
         self.named().since.is_some_and(|since| timestamp >= Some(since))
     }
 
-    #[doc(hidden)]
     pub fn needs(&self, id: &CellId, cell: &Cell) -> bool {
         self.names(id.column, &id.path) || (self.named().since.is_some() && self.is_recent(cell.extent().highest))
     }
@@ -171,7 +162,6 @@ impl Columns {
     }
 
     /// Whether the read needs the tombstone of a whole collection.
-    #[doc(hidden)]
     pub fn needs_floor(&self, column: ColumnId, floor: Key) -> bool {
         self.contains(column) || self.is_recent(Some(floor.ts()))
     }

@@ -26,7 +26,6 @@ impl Partition {
     }
 
     /// As `touches`, without the rows that only the partition's floor concerns.
-    #[doc(hidden)]
     pub fn named_rows(&self) -> Slice {
         let first = self.rows.key_at(0).map(Bound::Included);
         let last = self.rows.last_key().map(Bound::Included);

@@ -61,7 +61,6 @@ impl Partition {
     }
 
     /// As `forget_columns`, for any set of ids.
-    #[doc(hidden)]
     pub fn forget(&mut self, dropped: &crate::ColumnSet) {
         if dropped.is_empty() {
             return;

@@ -90,7 +90,6 @@ impl Partition {
     }
 
     /// Removes all that has a timestamp before `since`, and all dead dots, which have none.
-    #[doc(hidden)]
     pub fn keep_since(&mut self, since: Timestamp) {
         self.remove_old(|key| key.ts() < since, |cell| cell.keep_since(since));
     }

@@ -5,7 +5,6 @@ use std::{ops::Bound, sync::Arc};
 
 /// Invariant: there is at least one slice, none is void, and each ends before the next begins. Clones are cheap.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[doc(hidden)]
 pub struct Slices(Arc<[Slice]>);
 
 impl Slices {
@@ -51,7 +50,6 @@ impl Slices {
 
 impl Slice {
     /// Whether this slice ends before the other begins.
-    #[doc(hidden)]
     pub fn is_before(&self, other: &Slice) -> bool {
         match (&self.to, &other.from) {
             (Bound::Included(to), Bound::Included(from)) => to < from,
@@ -61,7 +59,6 @@ impl Slice {
     }
 
     /// The part of this slice that a reader has passed once it has read `part`.
-    #[doc(hidden)]
     #[must_use]
     pub fn through(&self, part: &Slice, is_reverse: bool) -> Slice {
         self.common(&match is_reverse {

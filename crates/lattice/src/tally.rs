@@ -109,7 +109,6 @@ impl Dots {
     }
 
     /// The number of entries that the cell can take for certain, unless one of them `may_refuse_addition`.
-    #[doc(hidden)]
     pub fn room(&self) -> usize {
         let sum = Tally::of(self).ok().and_then(|tally| tally.sum()).unwrap_or(0).unsigned_abs();
         let by_sum = u128::from(i64::MAX.unsigned_abs()).saturating_sub(sum) / AMOUNT_LARGE;

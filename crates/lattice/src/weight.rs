@@ -8,7 +8,6 @@ const VALUE_HEADER_BYTES: usize = 16;
 
 /// The part that some cells have in the sizes of `Row` with these names, without the capacity of its maps.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-#[doc(hidden)]
 pub struct Weight {
     pub heap_bytes: usize,
     pub value_bytes: usize,

@@ -96,7 +96,6 @@ impl Threads {
     }
 
     /// As `shared`, but the node takes the one thread for this many request threads, so that it has side links.
-    #[doc(hidden)]
     pub fn shared_as(request_threads: usize) -> Threads {
         Threads { arbiters: None, for_requests: vec![ActorThread::Local; request_threads.max(1)] }
     }

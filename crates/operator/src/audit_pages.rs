@@ -31,7 +31,6 @@ pub fn watch_audit(operator: &Operator, log: AccessLog) {
 
 impl Operator {
     /// A page of the node with this name or id, or of this one. It has the names of all members, whom the client asks next.
-    #[doc(hidden)]
     pub async fn audit_page(
         &self,
         node: Option<&str>,

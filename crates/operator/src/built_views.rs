@@ -26,7 +26,6 @@ impl Verb for AskBuiltViews {
 impl Operator {
     /// By the member's name. One that is down is left out, so that no program waits for it; one that is slow to answer
     /// has no view yet.
-    #[doc(hidden)]
     pub async fn built_views(&self) -> Result<BTreeMap<String, BuiltViews>, OperatorError> {
         let Answers { given, missing } = self.gather_from_format_6(self.own_built_views().await?, &AskBuiltViews).await;
         let slow = missing.into_iter().filter(|member| matches!(member.gap, Gap::Silent | Gap::Busy));

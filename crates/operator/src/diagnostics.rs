@@ -37,7 +37,6 @@ impl Default for Places {
 
 impl Operator {
     /// The JSON of `GET /v1/diagnostics`, for the node with this name or id, or for this one.
-    #[doc(hidden)]
     pub async fn diagnostics(&self, node: Option<&str>) -> Result<Blob, OperatorError> {
         Ok(match node.map(|node| self.known_node(node)).transpose()?.filter(|node| *node != self.parts().me) {
             Some(other) => self.relayed_diagnostics(other).await.unwrap_or_else(missing),

@@ -63,10 +63,8 @@ mod view;
 pub mod views;
 
 pub use actor::OperatorActor;
-#[doc(hidden)]
 pub use audit_pages::watch_audit;
 pub use build_info::Build;
-#[doc(hidden)]
 pub use built_views::BuiltViews;
 pub use commands::{AlterKeyspace, AlterTable, CreateKeyspace, CreateTable, SYSTEM_KEYSPACES};
 pub use error::OperatorError;
@@ -76,7 +74,6 @@ pub use kula_storage::TableSize;
 pub use operator::{Operator, OperatorParts, ReplicaCell};
 pub use plan::{CommitPlan, PlanChange, PlanView, RecoverRing};
 pub use readiness::{Readiness, Stage};
-#[doc(hidden)]
 pub use removals::{Absent, RemovalError};
 pub use schema_changes::Catalog;
 pub use settings::{ClusterSettings, ComparedSetting};

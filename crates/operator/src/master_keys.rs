@@ -10,7 +10,6 @@ use kula_types::NodeId;
 
 impl Operator {
     /// The members that are known to have no master key, by name; none unless another member has one.
-    #[doc(hidden)]
     pub fn unencrypted_members(&self) -> Vec<String> {
         let (ring, membership) = (self.parts().ring.load(), self.parts().gossip.membership().load());
         if !is_encrypted(&ring, &membership) {

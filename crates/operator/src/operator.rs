@@ -185,7 +185,6 @@ impl Operator {
 
     /// The status of the cluster: this node asks all others for their views and compares them.
     /// Keys are shown where `may_read` allows it.
-    #[doc(hidden)]
     pub async fn status_for(&self, may_read: impl Fn(&str, &str) -> bool) -> crate::seals::StatusWithSeal {
         let ((mut status, moves), seals, followers) =
             join3(self.status_of_members(may_read), self.seals(None, None), self.followers()).await;
@@ -554,7 +553,6 @@ impl Operator {
     }
 
     /// Drops a keyspace with its tables. Answers as `create_keyspace`, with a warning if it was forced beside absent members.
-    #[doc(hidden)]
     pub async fn remove_keyspace(&self, keyspace: &str, timeout: Duration) -> Result<Option<String>, RemovalError> {
         let name = self.keyspace_name(keyspace)?;
         check_may_be_dropped(&name)?;
@@ -613,7 +611,6 @@ impl Operator {
     }
 
     /// Drops a table. Answers as `remove_keyspace`.
-    #[doc(hidden)]
     pub async fn remove_table(
         &self,
         keyspace: &str,

@@ -263,7 +263,6 @@ fn missing_in_either(mut first: Vec<Missing>, second: Vec<Missing>) -> Vec<Missi
 }
 
 impl Operator {
-    #[doc(hidden)]
     pub async fn cluster_queries(&self) -> ClusterQueries {
         let Answers { given, missing } = self.gather_from_format_6(self.own_queries(), &AskQueries).await;
         let omitted = given.iter().map(|(_, answer)| answer.omitted).fold(0, u64::saturating_add);
@@ -272,7 +271,6 @@ impl Operator {
         ClusterQueries { queries: unfinished(by_node, ended), omitted, missing }
     }
 
-    #[doc(hidden)]
     pub async fn cancel_query(&self, id: QueryId) -> Result<Cancelled, CancelError> {
         let (mut found, missing) = self.cancel_everywhere(vec![id]).await;
         match found.pop() {
@@ -282,7 +280,6 @@ impl Operator {
         }
     }
 
-    #[doc(hidden)]
     pub async fn disconnect_clients(&self, clients: ClientFilter) -> Disconnected {
         let own = self.disconnect_own(&clients);
         let Answers { given, missing } = self.gather_from_format_6(own, &DisconnectClients(clients)).await;

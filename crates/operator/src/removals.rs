@@ -15,7 +15,6 @@ use std::{collections::BTreeSet, time::Duration};
 
 /// The errors of a change that may remove data.
 #[derive(Clone, Debug, thiserror::Error)]
-#[doc(hidden)]
 pub enum RemovalError {
     #[error(transparent)]
     Absent(Absent),

@@ -49,13 +49,11 @@ impl Operator {
     }
 
     /// As `change_schema`, for every command of the catalog. The box keeps its code out of the optimised callers (ADR 0025).
-    #[doc(hidden)]
     pub fn submit(&self, command: Command, timeout: Duration) -> BoxFuture<'_, Result<(), OperatorError>> {
         Box::pin(async move { Ok(self.submit_with_warning(command, timeout).await.map(drop)?) })
     }
 
     /// As `submit`, with the warning of a forced change that removes data beside absent members.
-    #[doc(hidden)]
     pub fn submit_with_warning(
         &self,
         command: Command,

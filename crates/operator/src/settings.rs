@@ -83,7 +83,6 @@ fn other_values(here: &Setting, members: &[(String, Vec<Setting>)]) -> Vec<Other
 
 impl Operator {
     /// As `kula_settings::Settings::change`.
-    #[doc(hidden)]
     pub async fn change_settings(
         &self,
         edits: &[(String, Option<String>)],
@@ -93,7 +92,6 @@ impl Operator {
     }
 
     /// Whether `key` names a setting, changeable or not.
-    #[doc(hidden)]
     pub fn has_setting(&self, key: &str) -> bool {
         let is_listed = self.config().as_array().into_iter().flatten().any(|setting| setting["key"] == key);
         // The list lacks the former names, which the tuner knows.
@@ -101,13 +99,11 @@ impl Operator {
     }
 
     /// Whether the setting is changeable and the value valid for it. No such value is a secret.
-    #[doc(hidden)]
     pub fn takes_setting(&self, key: &str, value: &str) -> bool {
         self.sources.settings.get().is_some_and(|settings| settings.takes(key, Some(value)))
     }
 
     /// This node's settings in force, each with the other values that members have.
-    #[doc(hidden)]
     pub async fn cluster_settings(&self) -> Arc<ClusterSettings> {
         // Callers that wait together share one comparison, so that clients which poll cannot fill the members' mailboxes.
         let asked = self.parts().clock.mono();
@@ -135,7 +131,6 @@ impl Operator {
     }
 
     /// As `config`. A value of `kula config set` has the origin `cluster` or `node`, and one that ends with the process `runtime`.
-    #[doc(hidden)]
     pub fn settings_in_force(&self) -> Value {
         let mut settings = self.config().clone();
         let changes = self.sources.settings.get().map(kula_settings::Settings::in_force).unwrap_or_default();

@@ -22,7 +22,6 @@ pub struct TableDefinition {
 }
 
 impl Operator {
-    #[doc(hidden)]
     pub async fn table_definition(&self, keyspace: &str, name: &str) -> Result<TableDefinition, OperatorError> {
         let table = self.parts().schema.load().resolve(keyspace, name)?;
         Ok(TableDefinition { cql: self.sources.outline(&table), table: self.table_with_indexes(keyspace, name).await? })

@@ -41,7 +41,6 @@ pub struct TombstoneView {
 
 impl Operator {
     /// Says what keeps the tombstones of a key from being dropped.
-    #[doc(hidden)]
     pub async fn tombstone_with_seal(
         &self,
         target: Target,

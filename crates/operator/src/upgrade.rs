@@ -21,7 +21,6 @@ pub struct UpgradeView {
 }
 
 /// The answer to `GET /v1/upgrade`.
-#[doc(hidden)]
 #[derive(Clone, Debug, Serialize)]
 pub struct UpgradePlan {
     #[serde(flatten)]
@@ -59,7 +58,6 @@ impl Operator {
         self.upgrade_of(&self.parts().ring.load())
     }
 
-    #[doc(hidden)]
     pub fn upgrade_plan(&self) -> UpgradePlan {
         let (ring, schema) = (self.parts().ring.load(), self.parts().schema.load());
         // The ring can keep the settings of a dropped keyspace.

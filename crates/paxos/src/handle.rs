@@ -29,7 +29,6 @@ impl Paxos {
     }
 
     /// As `decide`, for a request that may need only some cells.
-    #[doc(hidden)]
     pub fn ask(&self, asked: Asked) {
         let index = self.replicas.index_of(self.ring.peek().token(&asked.request.key));
         if let Err(refused) = self.proposers[index].try_tell(asked) {
@@ -41,7 +40,6 @@ impl Paxos {
     }
 
     /// Reads a page of rows at one point in the order of the partition's conditional writes.
-    #[doc(hidden)]
     pub async fn read_page(
         &self,
         table: &Arc<Table>,

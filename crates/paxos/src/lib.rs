@@ -20,7 +20,6 @@ pub use handle::Paxos;
 pub use messages::{Asked, Condition, Decide, Decided, Phase, Report, Rows, Serial, State, Update};
 
 /// The machines without their actors, for the simulator.
-#[doc(hidden)]
 pub mod hosted {
     pub use crate::{
         actor::host::served,

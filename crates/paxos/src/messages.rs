@@ -35,7 +35,6 @@ pub struct Decide {
 /// A request with the cells that it needs of large rows.
 #[derive(kula_actor::Message)]
 #[rtype(result = "()")]
-#[doc(hidden)]
 pub struct Asked {
     pub request: Decide,
     /// The cells that `State` must have, beside telling which rows exist; None for whole rows.

@@ -13,7 +13,6 @@ use std::collections::BTreeSet;
 
 /// The nodes of a partition in the keyspaces whose replicas change.
 #[derive(Clone, Debug, Default)]
-#[doc(hidden)]
 pub struct PartitionMove {
     /// The owners that fetch data.
     pub receivers: BTreeSet<NodeId>,
@@ -33,7 +32,6 @@ struct Demand {
 
 /// The absent members that hold a transfer up.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Awaited {
     /// The absent members of which some must return, or be replaced or removed, before the transfer can end.
     pub nodes: BTreeSet<NodeId>,
@@ -109,7 +107,6 @@ impl PartitionMove {
 
 impl Ring {
     /// The partitions that have not moved yet.
-    #[doc(hidden)]
     pub fn partition_moves(&self) -> impl Iterator<Item = (u32, PartitionMove)> {
         let (replications, phases) = (self.replications(), self.transfer.iter().flat_map(|transfer| &transfer.phases));
         (0u32..).zip(phases).filter(|(_, phase)| **phase != Phase::New).map(move |(partition, _)| {
@@ -125,7 +122,6 @@ impl Ring {
     }
 
     /// The absent members that the transfer needs because other owners of their partitions have lost votes.
-    #[doc(hidden)]
     pub fn awaited_for_votes(&self, is_up: &dyn Fn(NodeId) -> bool, lost_votes: &[NodeId]) -> BTreeSet<NodeId> {
         let counts = |node| is_up(node) && !lost_votes.contains(&node);
         self.partition_moves()
@@ -134,7 +130,6 @@ impl Ring {
     }
 
     /// The members that the transfer under way waits for. Beside those, each of its steps needs a majority of the voters.
-    #[doc(hidden)]
     pub fn awaited(&self, is_up: &dyn Fn(NodeId) -> bool) -> Awaited {
         let members = self.nodes.iter().map(|node| node.id);
         let absent: BTreeSet<NodeId> = members.filter(|node| !self.is_lost(*node) && !is_up(*node)).collect();

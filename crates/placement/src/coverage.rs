@@ -15,7 +15,6 @@ use std::collections::BTreeMap;
 
 /// The share of a range's nodes that an operation needs. A level that holds for a set of nodes holds for every larger set.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[doc(hidden)]
 pub enum Level {
     /// One replica.
     One,
@@ -29,7 +28,6 @@ pub enum Level {
 
 /// The nodes that can hold the writes of a range under one placement.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[doc(hidden)]
 pub struct Holders {
     datacentres: BTreeMap<String, Local>,
 }
@@ -44,7 +42,6 @@ struct Local {
 
 /// The ranges of a keyspace that have the same replicas.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[doc(hidden)]
 pub struct RangeGroup {
     pub holders: Holders,
     pub ranges: Vec<TokenRange>,
@@ -118,14 +115,12 @@ impl Holders {
 
 impl Ring {
     /// The replicas of a token, without those that are still fetching its data.
-    #[doc(hidden)]
     pub fn replicas_with_data(&self, settings: &KeyspaceSettings, token: Token) -> Vec<NodeId> {
         let list = self.owners(settings, token);
         list.sets.map_or(list.owners, |sets| sets.before)
     }
 
     /// The members that can hold no write of a keyspace, found without a walk of the ring. During a transfer there are none.
-    #[doc(hidden)]
     pub fn non_holders(&self, settings: &KeyspaceSettings) -> Vec<NodeId> {
         if settings.mode == Mode::Sloppy || self.transfer.is_some() {
             return Vec::new();
@@ -134,7 +129,6 @@ impl Ring {
     }
 
     /// All ranges of a keyspace, grouped by `replicas_with_data`. The call walks the ring, so callers keep its result for a version.
-    #[doc(hidden)]
     pub fn range_groups(&self, settings: &KeyspaceSettings) -> Vec<RangeGroup> {
         let mut by_replicas: BTreeMap<Vec<NodeId>, Vec<TokenRange>> = BTreeMap::new();
         for range in (0..self.facts().partitions).flat_map(|partition| self.segments(partition)) {

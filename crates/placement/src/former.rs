@@ -19,7 +19,6 @@ type Racked = (NodeId, String);
 
 /// Nodes of which any `copies` may have been the replicas of a range in one data centre.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[doc(hidden)]
 pub struct Pool {
     /// The first ring under which those replicas take no more writes together.
     pub until: u64,
@@ -146,7 +145,6 @@ impl Former {
 impl Ring {
     /// The replicas that these tokens of a keyspace have had from ring `since` on, and have no more. With `only`, those of
     /// that data centre. None if the ring does not remember them all.
-    #[doc(hidden)]
     pub fn former_replicas(
         &self,
         keyspace: &Name,

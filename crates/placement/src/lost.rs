@@ -106,7 +106,6 @@ impl Ring {
     /// Whether a plan that was shown for `version` may be committed on this ring. A transfer makes versions faster than an
     /// operator can name them, so its steps do not outdate a plan that gives members up. The exception is a removal that
     /// accepts a loss, because the steps change which partitions it forfeits.
-    #[doc(hidden)]
     pub fn has_plan_of(&self, version: u64, accepts_loss: bool) -> bool {
         let may_forfeit = accepts_loss && self.staged.iter().any(|change| change.removed().is_some());
         (self.plan_since.filter(|_| !may_forfeit).unwrap_or(self.version)..=self.version).contains(&version)

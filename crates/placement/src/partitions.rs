@@ -48,7 +48,6 @@ impl Partitions {
     pub(crate) const DEFAULT: Partitions = Partitions { log2: PARTITIONS_DEFAULT.ilog2() };
 
     /// The default number of ring partitions for a new cluster of this size.
-    #[doc(hidden)]
     pub fn for_nodes(nodes: u32) -> Partitions {
         let wanted = nodes.saturating_mul(PARTITIONS_PER_NODE).clamp(PARTITIONS_DEFAULT, PARTITIONS_MAX);
         Partitions { log2: wanted.next_power_of_two().ilog2() }

@@ -191,7 +191,6 @@ impl Ring {
 
     /// Whether scheduled comparisons leave sealed data alone. The same format lets the senders of hints share their target's
     /// rate, and renews the guests of every kind of table.
-    #[doc(hidden)]
     pub fn compares_recent(&self) -> bool {
         self.format >= 7
     }
@@ -207,19 +206,16 @@ impl Ring {
     }
 
     /// Whether a read may name several slices of a partition, and single elements of a collection.
-    #[doc(hidden)]
     pub fn reads_parts(&self) -> bool {
         self.format >= 7
     }
 
     /// Whether all members can store the weight and the time limit of a role.
-    #[doc(hidden)]
     pub fn weighs_roles(&self) -> bool {
         self.format >= 7
     }
 
     /// Whether a changed setting may have a value above 64 bytes.
-    #[doc(hidden)]
     pub fn has_long_settings(&self) -> bool {
         self.format >= 7
     }
@@ -515,7 +511,6 @@ impl Ring {
 
     /// The racks and data centres from before the transfer (`Transfer::before`), if they apply to this token's old
     /// owners. Otherwise the list is empty.
-    #[doc(hidden)]
     pub fn former_places(&self, token: Token) -> &[RingNode] {
         let is_before = self.placement(self.partition(token), Phase::Old).1 == Phase::Old;
         self.transfer.as_ref().filter(|_| is_before).map_or(&[], |transfer| &transfer.before)

@@ -10,7 +10,6 @@ pub(crate) fn is_majority(voters: &[NodeId], counts: &dyn Fn(NodeId) -> bool) ->
     2 * voters.iter().filter(|voter| counts(**voter)).count() > voters.len()
 }
 
-#[doc(hidden)]
 impl Ring {
     /// The voters after the transfer; None unless it changes the members.
     pub fn next_voters(&self) -> Option<Vec<NodeId>> {

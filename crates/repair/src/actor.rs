@@ -433,7 +433,6 @@ impl Handler<EndRound> for RepairActor {
 /// Asks why this node's comparison for a seal round is late, if it is.
 #[derive(Message)]
 #[rtype(result = "()")]
-#[doc(hidden)]
 pub struct GetLag {
     reply: Reply<Option<kula_wire::verbs::repair::Lag>>,
 }
@@ -455,7 +454,6 @@ impl Handler<GetLag> for RepairActor {
 /// Asks for the progress of a healing that copies SSTables.
 #[derive(Message)]
 #[rtype(result = "()")]
-#[doc(hidden)]
 pub struct GetHealing {
     pub reply: Reply<Option<kula_wire::verbs::status::Healing>>,
 }

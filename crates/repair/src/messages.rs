@@ -61,7 +61,6 @@ pub struct EndRound {
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 #[non_exhaustive]
-#[doc(hidden)]
 pub struct GetHolds {
     /// The only token of interest.
     pub about: Option<(TableId, Token)>,

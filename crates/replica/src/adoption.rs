@@ -11,7 +11,6 @@ use kula_types::{ByToken, Seal, TokenSet, TokenSpan};
 /// Asks a replica to make staged SSTables live. After an error none is, and the sender deletes them.
 #[derive(Debug, kula_actor::Message)]
 #[rtype(result = "()")]
-#[doc(hidden)]
 pub struct Adopt {
     pub staged: Staged,
     pub terms: AdoptionTerms,
@@ -20,7 +19,6 @@ pub struct Adopt {
 
 /// The facts under which the data of staged SSTables was read.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub struct AdoptionTerms {
     pub tokens: TokenSet,
     /// A ring under which this node wants the data.
@@ -33,7 +31,6 @@ pub struct AdoptionTerms {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[doc(hidden)]
 pub enum AdoptionRefused {
     /// A round may have purged the tombstones of values in the SSTables.
     #[error("the tokens have other owners or a later seal now")]
@@ -49,7 +46,6 @@ pub enum AdoptionRefused {
 
 /// Has each shard adopt its SSTables, and deletes those that are refused. Returns a refusal, if there was one.
 /// After a lost answer the node is stopping, and its next start finds out whether the SSTables are live.
-#[doc(hidden)]
 pub async fn adopt_all(
     staged: &[Staged],
     terms: &AdoptionTerms,

@@ -16,7 +16,6 @@ pub mod machine;
 mod messages;
 mod metrics;
 pub mod range;
-#[doc(hidden)]
 pub mod read_parts;
 mod renewal;
 mod restoring;
@@ -31,7 +30,6 @@ mod votes;
 pub use actor::released::{Op, Outcome, OutcomeReply, Request};
 pub use actor::{ReplicaActor, Replicas, Spawn, spawn, spawn_with};
 pub use adoption::{Adopt, AdoptionRefused, AdoptionTerms, adopt_all};
-#[doc(hidden)]
 pub use copies::logs_changes;
 pub use error::ReplicaError;
 pub use guest::GuestWrite;

@@ -49,7 +49,6 @@ pub(crate) struct Settle {
 /// One request. A reply that is dropped without an answer means *unknown*.
 #[derive(Debug)]
 #[non_exhaustive]
-#[doc(hidden)]
 pub struct ReplicaRequest {
     /// The peer whose coordinator sent the request; None for this node's own coordinators.
     pub from: Option<NodeId>,
@@ -69,7 +68,6 @@ impl ReplicaRequest {
 }
 
 #[derive(Debug)]
-#[doc(hidden)]
 pub enum ReplicaOp {
     /// Join this mutation. Answered as `Response::Applied` once it is durable.
     Apply {
@@ -106,7 +104,6 @@ pub enum ReplicaOp {
 /// A read of a slice of one partition.
 #[derive(Debug)]
 #[non_exhaustive]
-#[doc(hidden)]
 pub struct ReplicaRead {
     /// Whether this node is asked in the place of an owner: only what it keeps for the key's owners is read.
     pub of_guests: bool,
@@ -201,12 +198,10 @@ pub enum Wanted {
 }
 
 /// Carries a replica's answer to the coordinator.
-#[doc(hidden)]
 pub type ResponseReply = Reply<Result<Response, ReplicaError>>;
 
 /// Answer to a request that was served.
 #[derive(Debug)]
-#[doc(hidden)]
 pub enum Response {
     Applied,
     /// An outline or a part, as requested by `Wanted`.

@@ -9,7 +9,6 @@ pub trait Votes: Send + Sync {
 
     /// As `settle`, for the tokens of `scope`, where this node must have the horizon opened. Answers those that are not
     /// settled. After a dropped reply none is.
-    #[doc(hidden)]
     fn settle_within(&self, horizon: Horizon, scope: Vec<TableRanges>, reply: Reply<Vec<TableRanges>>) {
         self.settle(
             horizon,

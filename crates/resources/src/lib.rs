@@ -1,7 +1,6 @@
 //! The resources that a node's parts share: memory, client connections, turns, and the time that clients leave for background work.
 
 mod connections;
-#[doc(hidden)]
 pub mod courtesy;
 pub mod limits;
 mod memory;

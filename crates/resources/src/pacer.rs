@@ -239,14 +239,12 @@ impl Pacer {
     }
 
     /// Notes that a shard's flush has become urgent, or no longer is.
-    #[doc(hidden)]
     pub fn set_flush_urgent(&self, is_urgent: bool) {
         let mut state = self.state();
         state.urgent_flushes = state.urgent_flushes.saturating_add_signed(if is_urgent { 1 } else { -1 });
     }
 
     /// Whether flushes may sleep between their steps. One shard in a hurry ends that for all, because they share their threads.
-    #[doc(hidden)]
     pub fn lets_flushes_rest(&self) -> bool {
         let state = self.state();
         state.has_clients && state.urgent_flushes == 0 && state.shards_behind == 0

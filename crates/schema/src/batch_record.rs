@@ -8,7 +8,6 @@ use kula_types::{PartitionKey, TableId, Timestamp};
 
 /// A record without its changes.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[doc(hidden)]
 pub struct BatchOutline {
     pub date: Timestamp,
     pub partitions: Vec<(TableId, PartitionKey)>,

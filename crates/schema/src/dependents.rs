@@ -12,7 +12,6 @@ use crate::{
 };
 use kula_types::TableId;
 
-#[doc(hidden)]
 impl Schema {
     /// As `is_dropped`, for an id whose first five bytes are lost. It compares the rest with the id of every definition.
     pub fn is_dropped_by_tail(&self, tail: TableId) -> bool {

@@ -45,7 +45,6 @@ impl Schema {
     }
 
     /// As `columns_to_forget`, with the columns that the schema no longer lists.
-    #[doc(hidden)]
     pub fn dropped_columns(&self) -> BTreeMap<TableId, kula_lattice::ColumnSet> {
         self.tables_that_forget_columns().map(|table| (table.id, table.dropped_ids())).collect()
     }

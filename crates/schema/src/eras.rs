@@ -23,7 +23,6 @@ const ERA_LAST: u32 = u32::MAX - ERA_OFFSET;
 /// Invariant: `opened` is `closed` or one more, so the join is the maximum.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[doc(hidden)]
 pub struct Eras {
     /// The era of new definitions.
     pub(crate) opened: u32,
@@ -71,7 +70,6 @@ pub(crate) fn last_bits(TableId([.., a, b, c, d, e, f, g, h]): TableId) -> u64 {
     u64::from_be_bytes([a, b, c, d, e, f, g, h])
 }
 
-#[doc(hidden)]
 impl Schema {
     /// The delta that takes a schema to cluster format 6.
     pub fn with_eras() -> Schema {

@@ -2,7 +2,6 @@
 
 use crate::{Schema, form, limits};
 
-#[doc(hidden)]
 impl Schema {
     /// The stored size. From cluster format 6 on it leaves seals out, and is known without encoding the schema.
     pub fn bytes(&self) -> usize {

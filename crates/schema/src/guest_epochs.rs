@@ -61,7 +61,6 @@ impl SealState {
     }
 }
 
-#[doc(hidden)]
 impl Table {
     /// The epochs below the token's fence of which some member may still keep a guest.
     pub fn unheard_at(&self, token: Token) -> std::ops::Range<u32> {
@@ -89,7 +88,6 @@ impl Table {
     }
 }
 
-#[doc(hidden)]
 impl Schema {
     /// As `advance_ranges`, for a fence that lacks some member's word.
     pub fn fence_without_words(&self, scope: &[TableRanges], seal: Seal) -> Schema {

@@ -3,7 +3,6 @@
 use crate::Table;
 use kula_types::{Timestamp, Token};
 
-#[doc(hidden)]
 impl Table {
     /// Whether a tombstone of this time may be purged before a write of the token's present epoch is fenced.
     pub fn is_past_grace(&self, token: Token, time: Timestamp) -> bool {

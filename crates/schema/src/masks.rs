@@ -45,7 +45,6 @@ impl Table {
 
     /// The columns that are clear here and masked in `other`, each with a mask for it. Columns correspond by name, and in
     /// versions of one table also by their place, which outlasts a rename or a drop.
-    #[doc(hidden)]
     pub fn clear_but_masked_in(&self, other: &Table) -> BTreeMap<IndexedColumn, Mask> {
         let by_name = other.masks().filter_map(|(column, mask)| {
             let (name, ty) = other.name_and_type(column)?;

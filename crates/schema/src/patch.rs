@@ -17,7 +17,6 @@ use std::{collections::BTreeSet, sync::Arc};
 
 /// The facts in which two versions differ.
 #[derive(Clone, Debug, Default)]
-#[doc(hidden)]
 pub struct Touched {
     facts: Vec<FactId>,
     /// The tables that a seal round alone has changed.
@@ -25,7 +24,6 @@ pub struct Touched {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Patch {
     pub(crate) facts: Facts,
     pub(crate) seals: Vec<SharedSeal>,
@@ -59,7 +57,6 @@ pub(crate) fn differ_in_seals_only(old: Option<Fact>, new: Option<Fact>) -> bool
     })
 }
 
-#[doc(hidden)]
 impl Schema {
     pub fn touched_since(&self, earlier: &Schema) -> Touched {
         let ids = self.facts.differences(&earlier.facts).into_iter();

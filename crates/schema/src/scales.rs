@@ -19,7 +19,6 @@ pub(crate) const fn beside(column: ColumnId) -> ColumnId {
 
 impl Table {
     /// Whether the id is that of a hidden column of the present definition.
-    #[doc(hidden)]
     pub fn keeps_scales_in(&self, id: ColumnId) -> bool {
         id == OF_CLUSTERING || self.scale_columns().any(|known| known == id)
     }

@@ -15,7 +15,6 @@ pub(crate) struct SealRules {
     pub grace: Duration,
 }
 
-#[doc(hidden)]
 impl Table {
     #[inline]
     pub fn seal_at(&self, token: Token) -> Seal {
@@ -87,7 +86,6 @@ impl Schema {
 
     /// The delta that publishes a phase of a round for its scope, from cluster format 6 on. At the tokens that it seals, the
     /// grace of the epochs below `remembers` begins `now`. A fence must have every member's word.
-    #[doc(hidden)]
     pub fn advance_ranges(&self, scope: &[TableRanges], seal: Seal, remembers: Option<u32>, now: Timestamp) -> Schema {
         self.changing_seals(scope, |state, rules| {
             match seal.sealed {
@@ -99,7 +97,6 @@ impl Schema {
     }
 
     /// The delta that gives a table all that rounds have recorded in another version of it.
-    #[doc(hidden)]
     pub fn copy_seals(&self, from: &Table) -> Schema {
         self.changing(&[from.id], |table| table.join_seal_states(from.seal_states(), &mut SealPool::default()))
     }

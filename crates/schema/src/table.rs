@@ -153,7 +153,6 @@ pub struct Table {
     /// lowest of each phase.
     pub seal: Seal,
     /// The epoch that was sealed when the latest round was opened. Only tables with entries record it.
-    #[doc(hidden)]
     pub prior_seal: Option<u32>,
     pub(crate) truncation: Option<Box<Truncation>>,
     pub(crate) retention: Option<Box<Retention>>,
@@ -272,7 +271,6 @@ impl Table {
             || self.dropped_scale_columns().any(|id| id == column)
     }
 
-    #[doc(hidden)]
     pub fn dropped_column_count(&self) -> u64 {
         self.dropped_columns.len() as u64 + u64::from(self.forgotten.columns)
     }

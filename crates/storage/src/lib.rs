@@ -35,7 +35,6 @@ pub use identity::{
     read_identity, remake_identity,
 };
 pub use kula_types::Compression;
-#[doc(hidden)]
 pub use messages::{
     AppendToManifest, ClosedRequest, CompareCopies, ConfigureTables, MoveRequest, MustShow, ShardRead, ShardReads,
     ShardSearch, ShardWrite, ShardWrites,

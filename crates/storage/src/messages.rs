@@ -26,7 +26,6 @@ use std::{
 #[derive(Debug, kula_actor::Message)]
 #[rtype(result = "()")]
 #[non_exhaustive]
-#[doc(hidden)]
 pub struct ShardWrites {
     pub writes: Vec<ShardWrite>,
 }
@@ -44,7 +43,6 @@ impl ShardWrites {
 
 #[derive(Debug)]
 #[non_exhaustive]
-#[doc(hidden)]
 pub struct ShardWrite {
     pub mutation: Mutation,
     /// The encoded mutation, for the log.
@@ -74,7 +72,6 @@ pub struct ShardWrite {
 
 /// The kinds of writes whose senders take an acknowledgement as proof that the replica shows them (ADR 0077).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum MustShow {
     /// The commit of a conditional write.
     Decision,
@@ -117,7 +114,6 @@ impl ShardWrite {
 /// Asks which part of each copy the shard lacks. The reply is dropped if the shard's readers are busy.
 #[derive(kula_actor::Message)]
 #[rtype(result = "()")]
-#[doc(hidden)]
 pub struct CompareCopies {
     pub copies: Vec<Mutation>,
     pub reply: Reply<Vec<crate::engine::Lacking>>,
@@ -143,7 +139,6 @@ pub struct Settle {
 #[derive(Debug, kula_actor::Message)]
 #[rtype(result = "()")]
 #[non_exhaustive]
-#[doc(hidden)]
 pub struct ShardReads {
     pub reads: Vec<ShardRead>,
     /// Whether one request needs all pages at once. They then count as one message in `storage/reads`.
@@ -163,7 +158,6 @@ impl ShardReads {
 
 #[derive(Debug)]
 #[non_exhaustive]
-#[doc(hidden)]
 pub struct ShardRead {
     pub table: TableId,
     pub key: DecoratedKey,
@@ -320,7 +314,6 @@ pub enum UnsealedRequest {
 #[derive(Debug, kula_actor::Message)]
 #[rtype(result = "()")]
 #[non_exhaustive]
-#[doc(hidden)]
 pub enum ClosedRequest {
     /// Keeps the SSTables of these tables readable. A flush must come first.
     Pin(Arc<crate::engine::ClosedTables>),
@@ -348,7 +341,6 @@ pub enum ClosedRequest {
 /// busy, or is stopping.
 #[derive(kula_actor::Message)]
 #[rtype(result = "()")]
-#[doc(hidden)]
 pub enum MoveRequest {
     /// Asks for the manifest's entries.
     List {
@@ -495,7 +487,6 @@ pub struct SealSnapshot {
 #[derive(Debug, kula_actor::Message)]
 #[rtype(result = "()")]
 #[non_exhaustive]
-#[doc(hidden)]
 pub struct ConfigureTables {
     pub settings: crate::engine::SchemaSettings,
 }
@@ -516,13 +507,11 @@ pub struct DropTables {
 /// those that it holds.
 #[derive(Clone, kula_actor::Message)]
 #[rtype(result = "()")]
-#[doc(hidden)]
 pub struct SetDropped {
     pub is_dropped: IsDropped,
     pub columns: Arc<crate::engine::ColumnsByTable>,
 }
 
-#[doc(hidden)]
 pub type IsDropped = Arc<dyn Fn(TableId) -> bool + Send + Sync>;
 
 /// Drops the data of ranges that this node gave up, from SSTables of before: with the merges to come, and by rewriting
@@ -620,7 +609,6 @@ pub struct UseNewestFormat;
 #[derive(Debug, Default, kula_actor::Message)]
 #[rtype(result = "()")]
 #[non_exhaustive]
-#[doc(hidden)]
 pub struct AppendToManifest {}
 
 /// Asks for the very large rows and partitions of a shard.
@@ -648,7 +636,6 @@ impl SetSecondaries {
 #[derive(Debug, kula_actor::Message)]
 #[rtype(result = "()")]
 #[non_exhaustive]
-#[doc(hidden)]
 pub struct ShardSearch {
     pub query: IndexQuery,
     pub span: SearchSpan,

@@ -60,7 +60,6 @@ pub(crate) fn encode(table: TableId, DecoratedKey { token, key }: DecoratedKey, 
 }
 
 /// The records of Idempotency-Keys that a replica would keep at the time `now`, had it taken this state as a write.
-#[doc(hidden)]
 pub fn records_of(table: TableId, key: &DecoratedKey, state: &mut Partition, now: Timestamp) -> Option<Partition> {
     let (mid, delta) = (MutationIds::new(Actor(0)).mint(), std::mem::take(state));
     let mutation = Mutation { table, token: key.token, key: key.key.clone(), mid, previous: 0, delta };

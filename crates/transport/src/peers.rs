@@ -175,13 +175,11 @@ impl Peers {
     }
 
     /// Lets the idle links of a large cluster rest between pings. Releases before cluster format 6 would close them.
-    #[doc(hidden)]
     pub fn allow_rests(&self) {
         self.shared.may_rest.store(true, Ordering::Relaxed);
     }
 
     /// Compresses what is sent to these peers, which must know cluster format 6. A connection that is compressed stays so.
-    #[doc(hidden)]
     pub fn compress_to(&self, peers: Set<NodeId>) {
         self.shared.compression.peers.store(Arc::new(peers));
     }
@@ -223,7 +221,6 @@ impl Peers {
     }
 
     /// As `link_state`, but without the copy, which allocates while the link is down.
-    #[doc(hidden)]
     pub fn with_link_state<T>(&self, node: NodeId, look: impl FnOnce(Option<&LinkState>) -> T) -> T {
         look(self.shared.links_by_node.peek().get(&node))
     }
@@ -260,7 +257,6 @@ impl Peers {
     }
 
     /// As `send_by_token`, for several requests that take the connection of this token in one message.
-    #[doc(hidden)]
     pub fn send_together(&self, to: NodeId, token: Token, outbounds: impl IntoIterator<Item = Outbound<BodyReply>>) {
         let outbounds = outbounds.into_iter();
         let mut send = Send { to, outbounds: smallvec::SmallVec::with_capacity(outbounds.size_hint().1.unwrap_or(0)) };

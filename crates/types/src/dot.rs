@@ -158,27 +158,23 @@ impl Key {
 
     /// The key of a value whose timestamp a client gave (cluster format 8). `content_type` is the hash of a content type that
     /// is written with it. The hash is compared before the value, so a value and its content type win or lose together.
-    #[doc(hidden)]
     pub const fn of_client(ts: Timestamp, dot: Dot, content_type: Option<u64>) -> Self {
         let rank = if let Some(hash) = content_type { 2 + hash % (RANK_MAX - 2) } else { 1 };
         Key::of(ts, dot).ranked(rank)
     }
 
     /// A key of the same timestamp and epoch that wins against this one and all that tie with it, and is no delete.
-    #[doc(hidden)]
     pub const fn above_writes(self) -> Self {
         let rank = if self.is_of_client() { RANK_MAX } else { self.rank() };
         Key { ts: self.ts, mid: Mid::At(Actor(u64::MAX), self.epoch(), Dot::SEQ_MAX) }.ranked(rank)
     }
 
     /// A floor that hides the writes before `ts`, and none with that timestamp.
-    #[doc(hidden)]
     pub const fn below_writes(ts: Timestamp, epoch: u32) -> Self {
         Key { ts, mid: Mid::At(Actor(0), epoch, 0) }
     }
 
     /// The key of the same value in a mutation with another timestamp and id.
-    #[doc(hidden)]
     pub const fn moved_to(self, ts: Timestamp, dot: Dot) -> Self {
         Key::of(ts, dot).ranked(self.rank())
     }
@@ -191,25 +187,21 @@ impl Key {
     }
 
     /// 0 unless a client gave the timestamp.
-    #[doc(hidden)]
     pub const fn rank(self) -> u64 {
         if let Mid::At(_, _, seq) = self.mid { seq >> RANK_SHIFT } else { 0 }
     }
 
-    #[doc(hidden)]
     pub const fn is_of_client(self) -> bool {
         matches!(self.rank(), 1..RANK_MAX)
     }
 
     /// Whether clients gave both writes the same timestamp, so that only their values tell which one wins.
-    #[doc(hidden)]
     #[inline]
     pub fn ties_with(self, other: Key) -> bool {
         self.ts == other.ts && self.is_of_client() && other.is_of_client()
     }
 
     /// Whether a value with this key wins against every value with the other.
-    #[doc(hidden)]
     #[inline]
     pub fn beats(self, other: Key) -> bool {
         self > other && !self.ties_with(other)

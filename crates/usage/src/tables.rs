@@ -57,7 +57,6 @@ impl Tables {
         lock(&self.0).get(&table).cloned()
     }
 
-    #[doc(hidden)]
     pub fn retain(&self, stays: impl Fn(TableId) -> bool) {
         lock(&self.0).retain(|table, _| stays(*table));
     }

@@ -146,7 +146,6 @@ pub fn assemble<V: AsRef<[u8]>>(ty: &Type, parts: impl IntoIterator<Item = Optio
 
 /// Appends a set or a map, from the paths and values of its elements. Each key is decoded in its place. Returns false, and
 /// appends nothing, if there is no element.
-#[doc(hidden)]
 pub fn append_by_paths<'a>(
     ty: &Type,
     key: &Type,

@@ -131,10 +131,8 @@ impl Service {
     pub const ADDED_MIN: u8 = 0x80;
 
     /// The change feed. `Service` can gain no variant, so later services take numbers that added actors cannot choose.
-    #[doc(hidden)]
     pub const FEED: Service = Service::Added(16);
     /// The settings that operators change while nodes run.
-    #[doc(hidden)]
     pub const SETTINGS: Service = Service::Added(17);
 
     /// The code of an added actor's verb. `number` identifies the actor, and `verb` counts that actor's verbs.

@@ -30,7 +30,6 @@ impl Blocking {
     }
 
     /// As `connect_with`, under the given name of a driver.
-    #[doc(hidden)]
     pub fn connect_named(
         address: &str,
         config: Config,

@@ -72,7 +72,6 @@ impl RowsWriter {
     }
 
     /// As `push`, for a value that `append` writes into the page. It returns false, and writes nothing, for null.
-    #[doc(hidden)]
     pub fn push_with<E>(&mut self, append: impl FnOnce(&mut Vec<u8>) -> Result<bool, E>) -> Result<(), E> {
         self.push(None);
         let start = self.values.len();

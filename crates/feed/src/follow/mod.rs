@@ -104,7 +104,6 @@ impl Feed {
     }
 
     /// Names the consumer in the status.
-    #[doc(hidden)]
     pub fn set_consumer(&self, role: String, client: String) {
         self.report.change(|report| (report.role, report.client) = (Some(role), Some(client)));
     }

@@ -9,7 +9,6 @@ use kula_types::Timestamp;
 use std::ops::Range;
 
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub struct RowIndex {
     /// The row without its cells.
     head: Row,

@@ -67,7 +67,6 @@ impl Mutation {
 
     /// The start of the encoding of this mutation with `count` rows in place of its own. The caller appends the clustering
     /// key and the bytes of each, in ascending order, and has room for `bytes` of them.
-    #[doc(hidden)]
     pub fn encode_before_rows(&self, count: usize, bytes: usize) -> Vec<u8> {
         let mut out = self.encode_identity(bytes);
         encode_head(&self.delta, count > 0, &mut out);

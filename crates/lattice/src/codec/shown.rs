@@ -78,7 +78,6 @@ impl<'a> ShownCells<'a> {
     }
 
     /// Passes over the cells of lower columns.
-    #[doc(hidden)]
     #[inline(always)]
     pub fn skip_to(&mut self, column: ColumnId) {
         while self.next_column().is_some_and(|next| next < column) {
@@ -87,7 +86,6 @@ impl<'a> ShownCells<'a> {
     }
 
     /// The next cell if it is of this column. The first cell of another column stays unread.
-    #[doc(hidden)]
     #[inline(always)]
     pub fn next_of(&mut self, column: ColumnId) -> Option<ShownCell<'a>> {
         while self.next_column()? == column {

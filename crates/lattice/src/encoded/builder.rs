@@ -44,7 +44,6 @@ impl RowsBuilder {
     }
 
     /// As `try_push`, for a row of `head` with `count` cells that have no dots, and about `bytes` when encoded.
-    #[doc(hidden)]
     pub fn try_encode<'a>(
         &mut self,
         clustering: &[u8],

@@ -252,7 +252,6 @@ impl EncodedRows {
         self.plain_rows().map(|row| row.copy())
     }
 
-    #[doc(hidden)]
     pub fn plain_rows(&self) -> impl ExactSizeIterator<Item = PlainRow<'_>> {
         // A deleted row must not make its neighbours look deleted to the pages that lack it.
         let are_alike = self.len() == 1 || self.facts.first_end != Some(Timestamp::MIN);

@@ -31,7 +31,6 @@ impl NewOrder<'_> {
 impl EncodedRows {
     /// The same rows with the column ids of `new_id`, which must give no two columns one id. None if a column has no new
     /// id, or if a row outgrows the encoded form.
-    #[doc(hidden)]
     pub fn with_column_ids(&self, new_id: &dyn Fn(ColumnId) -> Option<ColumnId>) -> Option<EncodedRows> {
         let (mut bytes, mut index) = (Vec::with_capacity(self.bytes.len()), Index::with_capacity(self.len()));
         let (mut collections, mut cells, mut uniform_cells) = (Vec::new(), Vec::new(), Vec::new());

@@ -48,7 +48,6 @@ impl EncodedRow {
     }
 
     /// The row, if it is plain.
-    #[doc(hidden)]
     pub fn plain(&self) -> Option<PlainRow<'_>> {
         match self.known.facts(&self.entry) {
             Some(facts) => Some(PlainRow { entry: &self.entry, page_bytes: self.page_bytes, facts }),
@@ -57,7 +56,6 @@ impl EncodedRow {
     }
 
     /// Becomes a copy of `row`, in the same buffer if that has its length.
-    #[doc(hidden)]
     pub fn overwrite(&mut self, row: &PlainRow<'_>) {
         if self.entry.len() == row.entry.len() {
             self.entry.copy_from_slice(row.entry);
@@ -94,7 +92,6 @@ impl EncodedRow {
     }
 
     /// The row with the cells that a read needs; None if it stays whole.
-    #[doc(hidden)]
     pub fn narrowed(&self, columns: &Columns) -> Option<Row> {
         let is_candidate = self.page_bytes() > columns.page_bytes_never_narrowed() && self.plain().is_some();
         is_candidate.then(|| narrowed_row(split(&self.entry).1, columns, Bytes::copy_from_slice))?

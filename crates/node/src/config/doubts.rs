@@ -42,7 +42,6 @@ pub fn doubt_about(key: &str, value: &str) -> Option<String> {
 }
 
 /// The keyspace and table of each partition that one value of a setting blocks or holds to a rate, without repeats.
-#[doc(hidden)]
 pub fn tables_named_by(key: &str, value: &str) -> BTreeSet<(String, String)> {
     let limits = with_value(key, value).into_iter().flat_map(|it| it.config.guardrails.partition_limits());
     limits.map(|limit| (limit.keyspace, limit.table)).collect()

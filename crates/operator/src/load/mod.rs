@@ -39,13 +39,11 @@ pub(crate) struct LoadWatch {
 
 impl Operator {
     /// Lets the status name the replicas that these coordinators avoid, and the log the client that causes an overload.
-    #[doc(hidden)]
     pub fn watch_load(&self, coordinators: Coordinators, log: slog::Logger) {
         self.load.parts.get_or_init(|| (coordinators, log));
     }
 
     /// The sum over the members that answer.
-    #[doc(hidden)]
     pub async fn load_report(&self) -> LoadReport {
         let nodes = self.loads_of_members(limits::USAGE_TIMEOUT).await;
         let ring = self.parts().ring.load();

@@ -19,7 +19,6 @@ pub(crate) use probe::Probed;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
-#[doc(hidden)]
 pub struct OkToStop {
     pub ok: bool,
     /// The nodes are part of no quorum that exists now, so their stop takes none away, even if `ok` is false.
@@ -56,7 +55,6 @@ pub struct Absent {
 
 impl Operator {
     /// Judges the stop of the nodes with these names. A node that waits to join may be named.
-    #[doc(hidden)]
     pub async fn ok_to_stop(&self, names: &[String]) -> Result<OkToStop, OperatorError> {
         if let Some(sentence) = self.waits_for() {
             return Err(OperatorError::WaitingForRing { sentence });

@@ -19,7 +19,6 @@ pub(crate) type Probed = tokio::sync::Mutex<Option<(Mono, Option<String>)>>;
 
 impl Operator {
     /// The reason why this node fails the probe although it serves, as a sentence; None if it passes.
-    #[doc(hidden)]
     pub async fn lacks_for_replica(&self) -> Option<String> {
         let (ring, me) = (self.parts().ring.load(), self.parts().me);
         if ring.node(me).is_some_and(|node| awaits_data(&ring, node)) {

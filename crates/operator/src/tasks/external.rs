@@ -46,7 +46,6 @@ impl Operator {
     }
 
     /// As `track_task`, for a task that concerns one table.
-    #[doc(hidden)]
     pub fn track_task_on(&self, id: TaskId, kind: TaskKind, target: String, control: TaskControl) -> Reply<Outcome> {
         let (reply, end) = Reply::pair();
         drop(self.tasks_actor().tell_forced(Track { id, kind, target, control, end }));

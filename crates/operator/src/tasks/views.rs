@@ -144,7 +144,6 @@ impl Operator {
     }
 
     /// The answer of `GET /v1/tasks`: `tasks`, and for each of their tables the members that cannot hold its data.
-    #[doc(hidden)]
     pub async fn task_listing(&self) -> impl Serialize + use<> {
         let all = self.tasks().await;
         let names = |table| Vec::from_iter(self.without_data_of(table).into_iter().map(|node| self.name_of(node)));

@@ -12,7 +12,6 @@ use std::{
 
 /// The holders of some tokens of a keyspace under one ring.
 #[derive(Clone, Debug, Default)]
-#[doc(hidden)]
 pub struct ReplicaSets {
     members: Vec<NodeId>,
     /// The distinct sets of replicas for each data centre and number of copies, concatenated, as indexes into `members`.
@@ -54,7 +53,6 @@ impl ReplicaSets {
 
 impl Ring {
     /// The holders of these tokens. With `only`, those in other data centres do not count.
-    #[doc(hidden)]
     pub fn replica_sets(
         &self,
         settings: &KeyspaceSettings,

@@ -192,7 +192,6 @@ impl Replicas {
     }
 
     /// Sends a batch to the replica with this index. If its mailbox refuses, each request is answered `Overloaded` or `Closed`.
-    #[doc(hidden)]
     pub fn submit(&self, index: usize, requests: Vec<ReplicaRequest>) {
         if let Err(refused) = self.handles[index].try_tell(ReplicaBatch { requests }) {
             refused.message.refuse(&refused.error);
@@ -210,7 +209,6 @@ impl Replicas {
     }
 
     /// Sends staged SSTables to the replica of their shard.
-    #[doc(hidden)]
     pub fn adopt(&self, adopt: Adopt) {
         // Past the mailbox's bound, because the sender has few, and a refusal would waste their work.
         drop(self.handles[usize::from(adopt.staged.shard)].tell_forced(adopt));
@@ -262,7 +260,6 @@ impl Replicas {
     }
 
     /// Lets the shards append to their manifests, on the terms of `use_newest_format`.
-    #[doc(hidden)]
     pub fn append_to_manifests(&self) {
         self.shards.iter().for_each(|shard| drop(shard.tell_forced(kula_storage::AppendToManifest::default())));
     }

@@ -4,7 +4,6 @@ use super::{Account, Grant, Size};
 use std::{ops::RangeInclusive, sync::Arc};
 
 /// One of the equal claims on what an account can spare. Its memory is returned on drop.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct Buffer {
     grant: Grant,

@@ -94,19 +94,16 @@ impl StorageHandles {
 
     /// Answers once this query for one table may find a change, and after `wait` at the latest. The reply is dropped if the
     /// log is busy.
-    #[doc(hidden)]
     pub fn await_changes(&self, query: ChangeQuery, wait: std::time::Duration, reply: Reply<()>) {
         drop(self.commit_log.tell(watches::AwaitChanges { query, wait, reply }));
     }
 
     /// Whether a restore of this table should wait, because the change log or one of the table's readers is behind.
-    #[doc(hidden)]
     pub fn holds_restore_of(&self, table: kula_types::TableId) -> bool {
         self.backlog.holds_restore_of(table)
     }
 
     /// Whether the change log may drop restored rows of this table while no follower of the archive reads them.
-    #[doc(hidden)]
     pub fn outruns_archive(&self, table: kula_types::TableId) -> bool {
         self.backlog.outruns_archive(table)
     }
@@ -117,7 +114,6 @@ impl StorageHandles {
     }
 
     /// The size of the SSTables of all shards.
-    #[doc(hidden)]
     pub fn stored_bytes(&self) -> u64 {
         self.space.data_bytes()
     }

@@ -10,7 +10,6 @@ use std::{
 
 /// The tables of a closed set, each with the horizon below which no read needs its data. The shards keep the set's
 /// SSTables open for as long as this value lives.
-#[doc(hidden)]
 pub type ClosedTables = BTreeMap<TableId, Option<Horizon>>;
 
 pub(super) struct Pinned {

@@ -57,16 +57,13 @@ pub use arriving_merge::{ArrivingMerge, DamagedInput, MergeStep};
 pub use change_log::{
     ChangeLog, ChangeLogConfig, ChangeLogStatus, ChangePage, ChangeQuery, ChangesFrom, LogPlace, LostRows, PastPage,
 };
-#[doc(hidden)]
 pub use closed::ClosedTables;
 pub use commit_log::{CommitLog, CommitLogConfig, LogExtent, RecordError, SharedExtent, Unflushed, parse_record};
-#[doc(hidden)]
 pub use compared::{ComparedRange, ComparedRead, Counted, Recent};
 pub use damaged_range::{DamageChange, DamagedRange};
 pub use edit::{EditJob, Edited};
 pub use flush::{FlushError, FlushJob, Flushed};
 pub use hash_tree::{ClaimId, Leaf, RangeHash, TreeRead, TreeStep};
-#[doc(hidden)]
 pub use hashing::{HashTerms, Hashed, HashedPage};
 pub use incomplete::{Incomplete, IncompleteReads};
 pub use job::{Done, Job, JobError};
@@ -76,7 +73,6 @@ pub use manifest::{Manifest, PartitionFence};
 pub use memtable::Memtable;
 pub use offer::{Offer, OfferRead, OfferedSstable};
 pub use owned::{OwnedTokens, TokenSet};
-#[doc(hidden)]
 pub use read_snapshots::AsOf;
 pub use reading::{PageRead, PartRead, RangeRead, ReadStep, SliceRead};
 pub use records::{Change, ChangeKind, Records};

@@ -230,7 +230,6 @@ impl Shard {
     }
 
     /// Makes the memtables and the cache, which all shards share, parts of a node's memory.
-    #[doc(hidden)]
     pub fn count_in(&self, memory: &Memory) {
         let memtables = self.memory.account().clone();
         memory.show("storage/memtables", memtables.bytes_max(), move || memtables.held());

@@ -71,13 +71,11 @@ impl LogPlace {
         LogPlace { segment, offset, run }
     }
 
-    #[doc(hidden)]
     pub fn segment(self) -> u64 {
         self.segment
     }
 
     /// A number that changes whenever the log is opened or begun anew.
-    #[doc(hidden)]
     pub fn run(self) -> u64 {
         self.run
     }

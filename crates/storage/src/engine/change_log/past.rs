@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 
 /// The facts of a page that has no write from after `until`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct PastPage {
     pub until: Timestamp,
     /// Whether the log has no further write up to that time.

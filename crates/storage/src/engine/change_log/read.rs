@@ -26,7 +26,6 @@ pub enum ChangesFrom {
     End,
     /// The read begins about a minute before `time` (from cluster format 6 on). With `logged_from`, the page has a hole
     /// unless a wanted write between the two times proves that the node was logging such writes by then.
-    #[doc(hidden)]
     Since {
         time: Timestamp,
         logged_from: Option<Timestamp>,
@@ -43,13 +42,10 @@ pub struct ChangeQuery {
     /// Size from which the page takes no further record.
     pub bytes_max: usize,
     /// A number that tells this reader from others, if a restore should wait for it.
-    #[doc(hidden)]
     pub reader: Option<u64>,
     /// A past time: the page ends before the writes that were logged after it.
-    #[doc(hidden)]
     pub until: Option<Timestamp>,
     /// The tables whose lost bulk changes give `LostRows` and no hole, if they were logged up to this time.
-    #[doc(hidden)]
     pub restored_until: BTreeMap<TableId, Timestamp>,
     /// The tables that are wanted in place of `table`.
     tables: Option<Arc<BTreeSet<TableId>>>,
@@ -114,7 +110,6 @@ pub struct ChangePage {
     /// Whether records between the start of the read and `last` are lost: trimmed, damaged or rolled back.
     pub has_hole: bool,
     /// The answer to the query's `until`; None if the page may have later writes.
-    #[doc(hidden)]
     pub past: Option<PastPage>,
 }
 

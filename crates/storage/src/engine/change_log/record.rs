@@ -61,7 +61,6 @@ impl Pointer {
 const LOST_ROWS: u8 = 0x81;
 
 /// An entry of a page for the archive, in place of lost blocks of a restored table. No log stores one.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LostRows {
     pub table: TableId,

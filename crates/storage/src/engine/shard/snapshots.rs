@@ -15,7 +15,6 @@ use std::{sync::Arc, time::Duration};
 
 impl Shard {
     /// As `begin_read_on`, for the state that `as_of` names.
-    #[doc(hidden)]
     pub fn begin_read_as_of(
         &self,
         (table, key): (TableId, &DecoratedKey),

@@ -22,7 +22,6 @@ pub struct BlockTerms {
     /// The columns to which large rows are narrowed.
     pub columns: Option<Columns>,
     /// The parts of the read's slice that it wants; None for all of it.
-    #[doc(hidden)]
     pub slices: Option<Slices>,
     is_counted: bool,
     /// One grant for all blocks, so that a read which goes alone gets every part of its row.
