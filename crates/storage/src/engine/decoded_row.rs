@@ -1,19 +1,20 @@
-//! A row that a memtable keeps as structs: its cells are the leaves of a B+ tree, under a map of their bounds.
+//! A row that a memtable keeps as structs: its cells lie in `Leaves`.
 //!
 //! A write joins and measures only the cells that it writes or deletes. A read that narrows the row copies only the cells
-//! that it needs. A row with few cells is one leaf, and needs no map.
+//! that it needs.
 
-use super::siblings::Siblings;
+use super::{
+    leaves::{self, Leaf as _, Leaves},
+    siblings::Siblings,
+};
 use crate::limits::LEAF_CELLS_MAX;
 use bytes::Bytes;
 use kula_lattice::{
     Cell, CellId, CellRange, Columns, Join, Row, RowsBuilder, Seen, SortedMap, Weight, limits::encoded_bytes_max,
 };
 use kula_types::{ClusteringKey, ColumnId, Key, Timestamp};
-use std::{collections::BTreeMap, mem, ops::Bound};
+use std::{mem, ops::Bound};
 
-/// Bytes of a leaf's place in a tree whose nodes are half full.
-const LEAF_BYTES: usize = 2 * size_of::<(CellId, Leaf)>();
 /// Fewest bytes that an encoded cell takes beside its path and its value, and most that it usually takes.
 const CELL_BYTES: [usize; 2] = [3, 32];
 
@@ -23,20 +24,17 @@ type Cells = SortedMap<CellId, Cell>;
 pub(super) struct DecodedRow {
     /// The floor, the marker and the floors of collections.
     head: Row,
-    /// Invariant: no leaf is empty, and each has the cells up to its key that are above the key before.
-    bounded: BTreeMap<CellId, Leaf>,
-    /// The cells above all keys of `bounded`.
-    last: Leaf,
-    /// The sum over all cells. Its heap bytes include those of the leaves and their bounds.
-    weight: Weight,
-    /// An upper bound for the timestamps in `bounded`.
-    highest_bounded: Option<Timestamp>,
+    leaves: Leaves<Leaf>,
+    /// An upper bound for the timestamps in the leaves before the last.
+    highest_before_last: Option<Timestamp>,
 }
 
 /// Neighbouring cells.
-#[derive(Clone, Default)]
+#[derive(Default)]
 struct Leaf {
     cells: Cells,
+    /// The sum over the cells. A write adjusts it, because measuring a counter takes a pass over its entries.
+    weight: Weight,
     /// An upper bound for their timestamps.
     highest: Option<Timestamp>,
 }
@@ -45,27 +43,59 @@ fn sorted(cells: Vec<(CellId, Cell)>) -> Cells {
     SortedMap::from_sorted(cells).unwrap_or_else(|| unreachable!("the cells of a row ascend"))
 }
 
-fn of_heap(heap_bytes: usize) -> Weight {
-    Weight { heap_bytes, ..Weight::default() }
+/// The cells are measured again, because their copies have less spare room.
+impl Clone for Leaf {
+    fn clone(&self) -> Leaf {
+        Leaf::of(self.cells.clone())
+    }
+}
+
+impl leaves::Leaf for Leaf {
+    type Key = CellId;
+    type Bound = CellId;
+    type Weight = Weight;
+    type Cursor = ();
+
+    fn bound_bytes(bound: &CellId) -> usize {
+        bound.path.len()
+    }
+
+    fn heap_bytes(&self) -> usize {
+        self.weight.heap_bytes + self.cells.capacity() * size_of::<(CellId, Cell)>()
+    }
+
+    fn weight(&self) -> Weight {
+        self.weight
+    }
+
+    fn is_full(&self) -> bool {
+        self.cells.len() > LEAF_CELLS_MAX
+    }
+
+    fn split(&mut self, (): ()) -> Vec<(CellId, Leaf)> {
+        let (mut lower, mut cells) = (Vec::new(), mem::take(&mut self.cells).into_iter());
+        while cells.len() > LEAF_CELLS_MAX {
+            let leaf = Leaf::of(sorted(cells.by_ref().take(LEAF_CELLS_MAX / 2).collect()));
+            // The path is copied, because the bound outlives the cell and its buffer.
+            let (next, _) = &cells.as_slice()[0];
+            lower.push((CellId::element(next.column, Bytes::copy_from_slice(&next.path)), leaf));
+        }
+        // The iterator's own buffer has the size of all cells.
+        *self = Leaf::of(sorted(cells.by_ref().collect()));
+        lower
+    }
 }
 
 impl Leaf {
     fn of(cells: Cells) -> Leaf {
-        Leaf { highest: cells.values().filter_map(|cell| cell.extent().highest).max(), cells }
+        let weight = cells.iter().fold(Weight::default(), |sum, (id, cell)| sum + Weight::of(id, cell, None));
+        Leaf { highest: cells.values().filter_map(|cell| cell.extent().highest).max(), weight, cells }
     }
 
-    fn weight_of_places(&self) -> Weight {
-        of_heap(self.cells.capacity() * size_of::<(CellId, Cell)>())
-    }
-
-    fn weight(&self) -> Weight {
-        self.cells.iter().fold(self.weight_of_places(), |sum, (id, cell)| sum + Weight::of(id, cell, None))
-    }
-
-    /// Joins the cells of a write, and keeps `weight` exact. Returns an upper bound for the siblings of those cells.
-    fn join(&mut self, new: Cells, weight: &mut Weight) -> Siblings {
+    /// Joins the cells of a write. Returns an upper bound for the siblings of those cells.
+    fn join(&mut self, new: Cells) -> Siblings {
         let mut siblings = Siblings::default();
-        let (mut added, mut removed) = (Weight::default(), self.weight_of_places());
+        let (mut added, mut removed) = (Weight::default(), Weight::default());
         for (id, cell) in new.iter() {
             self.highest = self.highest.max(cell.extent().highest);
             let held = self.cells.get(id);
@@ -84,37 +114,49 @@ impl Leaf {
             held.join(cell);
             added = added + Weight::of(&no_path, held, Some(&seen));
         });
-        *weight = *weight + added + self.weight_of_places() - removed;
+        self.weight = self.weight + added - removed;
         siblings
+    }
+
+    /// As `DecodedRow::drop_below`.
+    fn drop_below(&mut self, floor: Option<Key>, column: Option<ColumnId>) {
+        self.cells.retain(|id, cell| {
+            if cell.dots.is_some() || column.is_some_and(|column| id.column != column) {
+                return true;
+            }
+            self.weight = self.weight - Weight::of(id, cell, None);
+            cell.compact(None, floor);
+            if !cell.is_bottom() {
+                self.weight = self.weight + Weight::of(id, cell, None);
+            }
+            !cell.is_bottom()
+        });
     }
 }
 
 impl DecodedRow {
     pub fn of(mut head: Row) -> DecodedRow {
-        let last = Leaf::of(mem::take(&mut head.cells));
-        let mut decoded = DecodedRow { head, weight: last.weight(), last, ..DecodedRow::default() };
-        decoded.settle(None);
-        decoded
+        let leaves = Leaves::of(Leaf::of(mem::take(&mut head.cells)));
+        DecodedRow { head, highest_before_last: leaves.before_last().filter_map(|leaf| leaf.highest).max(), leaves }
     }
 
     /// Joins a write. Returns an upper bound for the siblings of the cells that it has changed.
     pub fn join(&mut self, mut new: Row) -> Siblings {
-        let (mut siblings, mut rest) = (Siblings::default(), mem::take(&mut new.cells));
+        let (mut siblings, mut cells) = (Siblings::default(), mem::take(&mut new.cells).into_iter());
         self.drop_hidden_by(&new);
         self.head.join(new);
-        if !self.bounded.is_empty() {
-            let mut cells = rest.into_iter().peekable();
-            while let Some(bound) = cells.peek().and_then(|(first, _)| self.bound_from(Bound::Included(first))) {
-                let of_leaf = sorted(std::iter::from_fn(|| cells.next_if(|(id, _)| *id <= bound)).collect());
-                let Some(leaf) = self.bounded.get_mut(&bound) else { unreachable!("the bound is that of a leaf") };
-                siblings = siblings.max(leaf.join(of_leaf, &mut self.weight));
-                self.highest_bounded = self.highest_bounded.max(leaf.highest);
-                self.settle(Some(&bound));
-            }
-            rest = sorted(cells.collect());
+        while let Some(first) = cells.as_slice().first().map(|(id, _)| id.clone()) {
+            self.leaves.change(&first, |leaf, bound| {
+                let of_leaf = match bound.map(|bound| cells.as_slice().partition_point(|(id, _)| id < bound)) {
+                    Some(count) => cells.by_ref().take(count).collect(),
+                    None => mem::take(&mut cells).collect(),
+                };
+                siblings = siblings.max(leaf.join(sorted(of_leaf)));
+                if bound.is_some() || leaf.is_full() {
+                    self.highest_before_last = self.highest_before_last.max(leaf.highest);
+                }
+            });
         }
-        siblings = siblings.max(self.last.join(rest, &mut self.weight));
-        self.settle(None);
         siblings
     }
 
@@ -132,101 +174,47 @@ impl DecodedRow {
 
     /// `column` is that of a collection's floor, and None for the row's. Cells with dots stay, as they do in small rows.
     fn drop_below(&mut self, floor: Option<Key>, column: Option<ColumnId>) {
-        let drop_in = |leaf: &mut Leaf, weight: &mut Weight| {
-            leaf.cells.retain(|id, cell| {
-                if cell.dots.is_some() || column.is_some_and(|column| id.column != column) {
-                    return true;
-                }
-                *weight = *weight - Weight::of(id, cell, None);
-                cell.compact(None, floor);
-                if !cell.is_bottom() {
-                    *weight = *weight + Weight::of(id, cell, None);
-                }
-                !cell.is_bottom()
+        let mut next = Some(CellId::simple(column.unwrap_or(ColumnId(0))));
+        while let Some(first) = next.take() {
+            self.leaves.change(&first, |leaf, bound| {
+                leaf.drop_below(floor, column);
+                next = bound.filter(|bound| column.is_none_or(|column| bound.column <= column)).cloned();
             });
-        };
-        let mut from = column.map_or(Bound::Unbounded, |column| Bound::Included(CellId::simple(column)));
-        while let Some(bound) = self.bound_from(from.as_ref()) {
-            self.bounded.get_mut(&bound).into_iter().for_each(|leaf| drop_in(leaf, &mut self.weight));
-            self.settle(Some(&bound));
-            if column.is_some_and(|column| bound.column > column) {
-                return;
-            }
-            from = Bound::Excluded(bound);
         }
-        drop_in(&mut self.last, &mut self.weight);
-    }
-
-    fn bound_from(&self, from: Bound<&CellId>) -> Option<CellId> {
-        self.bounded.range((from, Bound::Unbounded)).next().map(|(bound, _)| bound.clone())
-    }
-
-    /// Splits a leaf that is too full, and removes an empty one. None stands for the last leaf, which may be empty.
-    fn settle(&mut self, bound: Option<&CellId>) {
-        let count = bound.and_then(|bound| self.bounded.get(bound)).unwrap_or(&self.last).cells.len();
-        if count <= LEAF_CELLS_MAX && (count > 0 || bound.is_none()) {
-            return;
-        }
-        let leaf = bound.and_then(|bound| self.bounded.remove(bound)).unwrap_or_else(|| mem::take(&mut self.last));
-        self.weight = self.weight - leaf.weight_of_places() - of_heap(bound.map_or(0, |it| LEAF_BYTES + it.path.len()));
-        let mut cells = leaf.cells.into_iter();
-        while cells.len() > LEAF_CELLS_MAX {
-            self.add_leaf(sorted(cells.by_ref().take(LEAF_CELLS_MAX / 2).collect()));
-        }
-        // The iterator's own buffer has the size of all cells.
-        let rest = sorted(cells.by_ref().collect());
-        if bound.is_some() {
-            return self.add_leaf(rest);
-        }
-        self.last = Leaf::of(rest);
-        self.weight = self.weight + self.last.weight_of_places();
-    }
-
-    /// The cells are in `weight` already.
-    fn add_leaf(&mut self, cells: Cells) {
-        let Some(highest) = cells.keys().next_back() else { return };
-        // The path is copied, because the bound outlives the cell and its buffer.
-        let (bound, leaf) = (CellId::element(highest.column, Bytes::copy_from_slice(&highest.path)), Leaf::of(cells));
-        self.weight = self.weight + leaf.weight_of_places() + of_heap(LEAF_BYTES + bound.path.len());
-        self.highest_bounded = self.highest_bounded.max(leaf.highest);
-        self.bounded.insert(bound, leaf);
     }
 
     /// The cells, if they are so few that they are one leaf.
     pub fn as_one_leaf(&self) -> Option<&Cells> {
-        self.bounded.is_empty().then_some(&self.last.cells)
+        self.leaves.only().map(|leaf| &leaf.cells)
     }
 
     pub fn cell_count(&self) -> usize {
-        self.weight.cells
+        self.leaves.weight().cells
     }
 
     pub fn has_dots(&self) -> bool {
-        self.weight.cells_with_dots > 0
+        self.leaves.weight().cells_with_dots > 0
     }
 
     pub fn heap_bytes(&self) -> usize {
-        self.weight.heap_bytes + self.head.heap_bytes()
+        self.leaves.heap_bytes() + self.head.heap_bytes()
     }
 
     pub fn value_bytes(&self) -> usize {
-        self.weight.value_bytes + self.head.value_bytes()
+        self.leaves.weight().value_bytes + self.head.value_bytes()
     }
 
     pub fn into_row(self) -> Row {
-        if self.bounded.is_empty() {
-            return Row { cells: self.last.cells, ..self.head };
-        }
-        let mut cells = Vec::with_capacity(self.weight.cells);
-        cells.extend(self.bounded.into_values().chain([self.last]).flat_map(|leaf| leaf.cells));
+        let mut cells = Vec::with_capacity(self.cell_count());
+        self.leaves.into_leaves().for_each(|leaf| cells.extend(leaf.cells));
         Row { cells: sorted(cells), ..self.head }
     }
 
     /// A copy of the row. With `columns` it is narrowed already, if `Row::narrow` would do that.
     pub fn copy(&self, columns: Option<&Columns>) -> Row {
         columns.and_then(|columns| self.narrowed(columns)).unwrap_or_else(|| {
-            let mut cells = Vec::with_capacity(self.weight.cells);
-            self.leaves_from(Bound::Unbounded).for_each(|leaf| cells.extend_from_slice(leaf.cells.as_slice()));
+            let mut cells = Vec::with_capacity(self.cell_count());
+            self.leaves.iter().for_each(|leaf| cells.extend_from_slice(leaf.cells.as_slice()));
             Row { cells: sorted(cells), ..self.head.clone() }
         })
     }
@@ -236,9 +224,9 @@ impl DecodedRow {
         if let Some(narrowed) = columns.and_then(|columns| self.narrowed(columns)) {
             return rows.push(clustering.clone(), narrowed);
         }
-        let Weight { whole_bytes, cells: count, .. } = self.weight;
+        let Weight { whole_bytes, cells: count, .. } = self.leaves.weight();
         let [least, most] = CELL_BYTES.map(|each| whole_bytes + (1 + count) * each);
-        let cells = self.leaves_from(Bound::Unbounded).flat_map(|leaf| leaf.cells.as_slice());
+        let cells = self.leaves.iter().flat_map(|leaf| leaf.cells.as_slice());
         let may_be_plain = !self.has_dots() && least <= encoded_bytes_max(count);
         if !(may_be_plain && rows.try_encode(clustering.as_bytes(), &self.head, cells, (count, most))) {
             rows.push(clustering.clone(), self.copy(None));
@@ -247,13 +235,15 @@ impl DecodedRow {
 
     /// The narrowed row; None if it stays whole.
     fn narrowed(&self, columns: &Columns) -> Option<Row> {
-        let Weight { whole_bytes, cells: count, .. } = self.weight;
+        let Weight { whole_bytes, cells: count, .. } = self.leaves.weight();
         columns.narrows(whole_bytes, count).then_some(())?;
         let mut needed = Vec::new();
         columns.named().ranges.iter().for_each(|range| needed.extend(self.cells_in(range)));
-        let bounded = columns.is_recent(self.highest_bounded).then(|| self.bounded.values());
+        let earlier = columns.is_recent(self.highest_before_last).then(|| self.leaves.before_last());
         let named = needed.len();
-        for leaf in bounded.into_iter().flatten().chain([&self.last]).filter(|leaf| columns.is_recent(leaf.highest)) {
+        for leaf in
+            earlier.into_iter().flatten().chain([self.leaves.last()]).filter(|leaf| columns.is_recent(leaf.highest))
+        {
             let is_other =
                 |(id, cell): &&(CellId, Cell)| !columns.names(id.column, &id.path) && columns.needs(id, cell);
             needed.extend(leaf.cells.as_slice().iter().filter(is_other));
@@ -268,13 +258,12 @@ impl DecodedRow {
         Some(self.head.narrowed_to(sorted(cells), count, columns))
     }
 
-    fn leaves_from(&self, from: Bound<&CellId>) -> impl Iterator<Item = &Leaf> + use<'_> {
-        self.bounded.range((from, Bound::Unbounded)).map(|(_, leaf)| leaf).chain([&self.last])
-    }
-
     fn cells_in<'a>(&'a self, range: &'a CellRange) -> impl Iterator<Item = &'a (CellId, Cell)> {
         let first = Bound::Included(&range.first);
-        let cells = self.leaves_from(first).flat_map(move |leaf| leaf.cells.range(first, Bound::Unbounded));
+        let cells = self
+            .leaves
+            .within((first, Bound::Unbounded))
+            .flat_map(move |leaf| leaf.cells.range(first, Bound::Unbounded));
         cells.take_while(|(id, _)| !range.is_before(id.column, &id.path))
     }
 }
@@ -348,8 +337,8 @@ mod tests {
                 let (mut whole, mut narrowed) = (row.copy(None), row.copy(Some(&columns)));
                 prop_assert_eq!(normal(whole.clone()), normal(model.clone()));
                 prop_assert_eq!(row.value_bytes(), whole.value_bytes());
-                prop_assert_eq!(row.weight, measured(&row));
-                prop_assert!(row.leaves_from(Bound::Unbounded).all(|leaf| leaf.cells.len() <= LEAF_CELLS_MAX));
+                prop_assert!(is_exact(&row));
+                prop_assert!(row.leaves.iter().all(|leaf| leaf.cells.len() <= LEAF_CELLS_MAX));
                 let mut page = RowsBuilder::default();
                 row.copy_to(&ClusteringKey::default(), &mut page, None);
                 prop_assert_eq!(page.finish().unwrap(), SortedMap::one(ClusteringKey::default(), whole.clone()));
@@ -368,14 +357,15 @@ mod tests {
             let mut row = DecodedRow::default();
             for (seq, prev) in entries {
                 row.join(Row::of_cell(id(1, 0), entry(5, seq, prev)));
-                prop_assert_eq!(row.weight, measured(&row));
+                prop_assert!(is_exact(&row));
             }
         }
     }
 
-    fn measured(row: &DecodedRow) -> Weight {
-        let of_leaf = |(bound, leaf): (&CellId, &Leaf)| leaf.weight() + of_heap(LEAF_BYTES + bound.path.len());
-        row.bounded.iter().map(of_leaf).fold(row.last.weight(), |sum, leaf| sum + leaf)
+    fn is_exact(row: &DecodedRow) -> bool {
+        let weight =
+            |cells: &Cells| cells.iter().fold(Weight::default(), |sum, (id, cell)| sum + Weight::of(id, cell, None));
+        row.leaves.is_exact() && row.leaves.iter().all(|leaf| leaf.weight == weight(&leaf.cells))
     }
 
     #[test]

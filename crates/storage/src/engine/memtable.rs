@@ -95,7 +95,7 @@ impl Memtable {
             self.large_rows.insert(Item { table, key, scope }, row.value_bytes() as u64);
         });
         self.highest = self.highest.max(entry.arrivals.highest());
-        self.heap_bytes = self.heap_bytes + new_bytes + after - before.min(self.heap_bytes + new_bytes + after);
+        self.heap_bytes = self.heap_bytes + new_bytes + after - before;
         self.siblings_max = self.siblings_max.max(siblings);
     }
 
@@ -249,7 +249,7 @@ impl Entry {
         size_of::<Entry>() + self.head.as_deref().map_or(0, of_head) + self.rows.heap_bytes()
     }
 
-    /// As `WideRows::shared_bytes`.
+    /// As `Leaves::shared_bytes`.
     pub(super) fn shared_bytes(&self) -> usize {
         if let Rows::Many(rows) = &self.rows { rows.shared_bytes() } else { 0 }
     }
@@ -328,7 +328,7 @@ impl Entry {
             return slice.clone();
         }
         let of_rows = self.rows.covered(slice, limit);
-        match self.head.as_ref().filter(|head| head.ranges.heap_bytes() > 0) {
+        match self.head.as_ref().filter(|head| !head.ranges.is_empty()) {
             Some(head) => head.ranges.covered(&of_rows, steps_of_page(limit).min(SLICE_ROWS_MAX), limit.is_reverse),
             None => of_rows,
         }
@@ -512,6 +512,12 @@ mod tests {
         Partition::of_cell(clustering, CellId::simple(ColumnId(1)), cell)
     }
 
+    /// The bytes of a memtable with this one partition.
+    fn measured(entry: &Entry) -> usize {
+        let head = entry.head.as_ref().map_or(0, |_| size_of::<Head>());
+        Partitions::entry_bytes(b"k") + entry.arrivals.heap_bytes() + head + entry.own_bytes() - size_of::<Entry>()
+    }
+
     proptest! {
         #![proptest_config(kula_testkit::property())]
 
@@ -527,7 +533,9 @@ mod tests {
             let wide = (0..rows).map(|row| put(row, u64::from(row) + 1, vec![7]));
             for (sequence, delta) in (1..).zip(wide.chain(history.deltas().cloned())) {
                 whole.join(delta.clone());
+                let _reader = memtable.entry(TABLE, &key(b"k")).map(|entry| entry.share(&slice));
                 join(&mut memtable, sequence, delta);
+                prop_assert_eq!(memtable.heap_bytes(), measured(memtable.entry(TABLE, &key(b"k")).unwrap()));
             }
             let found = read(&memtable, &key(b"k"), &slice).unwrap_or_default();
             let digest = |partition: Partition| partition.pruned().digest(None);

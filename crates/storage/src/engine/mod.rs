@@ -23,6 +23,7 @@ mod incomplete;
 mod job;
 mod last_writes;
 pub(crate) mod layout;
+mod leaves;
 mod link;
 mod loss;
 mod manifest;

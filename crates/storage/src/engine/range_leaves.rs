@@ -1,28 +1,53 @@
-//! The range tombstones of a memtable's partition: leaves of neighbouring steps, under a map of their bounds.
+//! The range tombstones of a memtable's partition: `Leaves` of neighbouring steps.
 //!
-//! A range delete copies only the leaves that it overlaps. A partition with few of them has one leaf, and needs no map.
+//! A range delete copies only the leaves that it overlaps.
 
+use super::leaves::{Leaf, Leaves};
 use crate::limits::LEAF_STEPS_MAX;
 use kula_lattice::{Join, RangeFloors, Slice};
 use kula_types::ClusteringKey;
-use std::{collections::BTreeMap, mem, ops::Bound};
+use std::{mem, ops::Bound};
 
-/// Bytes of a leaf's place in a tree whose nodes are half full.
-const LEAF_BYTES: usize = 2 * size_of::<(ClusteringKey, RangeFloors)>();
 /// Steps that a leaf may have only because it was cut out: its first and its last.
 const CUT_STEPS: usize = 2;
 
 #[derive(Clone, Default)]
-pub(super) struct RangeLeaves {
-    /// Invariant: each leaf has the floors before its key, from the key before on.
-    bounded: BTreeMap<ClusteringKey, RangeFloors>,
-    /// The floors from the highest key of `bounded` on.
-    last: RangeFloors,
-    heap_bytes: usize,
-}
+pub(super) struct RangeLeaves(Leaves<RangeFloors>);
 
-fn bytes_of(ranges: &RangeFloors) -> usize {
-    ranges.iter().map(|(start, floor)| start.len() + size_of_val(start) + size_of_val(&floor)).sum()
+impl Leaf for RangeFloors {
+    type Key = ClusteringKey;
+    type Bound = ClusteringKey;
+    type Weight = usize;
+    type Cursor = ();
+
+    /// A bound shares the bytes of a step.
+    fn bound_bytes(_: &ClusteringKey) -> usize {
+        0
+    }
+
+    fn heap_bytes(&self) -> usize {
+        self.iter().map(|(start, floor)| start.len() + size_of_val(start) + size_of_val(&floor)).sum()
+    }
+
+    fn weight(&self) -> usize {
+        self.iter().len()
+    }
+
+    fn is_full(&self) -> bool {
+        self.iter().len() > LEAF_STEPS_MAX
+    }
+
+    fn split(&mut self, (): ()) -> Vec<(ClusteringKey, RangeFloors)> {
+        let (mut lower, mut rest) = (Vec::new(), Slice::all());
+        while let covers = self.covered(&rest, LEAF_STEPS_MAX / 2, false)
+            && let Bound::Excluded(bound) = &covers.to
+        {
+            lower.push((bound.clone(), self.within(&covers)));
+            rest.from = Bound::Included(bound.clone());
+        }
+        *self = mem::take(self).clip(&rest);
+        lower
+    }
 }
 
 /// The parts must ascend, or the join would take quadratic time.
@@ -34,72 +59,42 @@ fn joined(parts: impl Iterator<Item = RangeFloors>) -> RangeFloors {
 
 impl RangeLeaves {
     pub fn heap_bytes(&self) -> usize {
-        self.heap_bytes
+        self.0.heap_bytes()
     }
 
-    pub fn join(&mut self, new: RangeFloors) {
+    pub fn is_empty(&self) -> bool {
+        self.0.weight() == 0
+    }
+
+    /// The leaves that a write overlaps become one, so that the next wide delete need not visit each of them again.
+    pub fn join(&mut self, mut new: RangeFloors) {
         let Some(span) = new.span() else { return };
-        let (mut steps, end) = self.take(&span);
-        steps.join(new);
-        let mut rest = Slice::all();
-        while steps.iter().len() > LEAF_STEPS_MAX
-            && let covers = steps.covered(&rest, LEAF_STEPS_MAX / 2, false)
-            && let Bound::Excluded(bound) = &covers.to
-            && Some(bound) != end.as_ref()
-        {
-            self.put(Some(bound.clone()), steps.within(&covers));
-            rest.from = Bound::Included(bound.clone());
-        }
-        self.put(end, steps.clip(&rest));
-    }
-
-    /// Removes the leaves that overlap a span. Returns their floors, and the bound of the highest unless that is `last`.
-    fn take(&mut self, span: &Slice) -> (RangeFloors, Option<ClusteringKey>) {
-        let (start, mut steps) = (span.start(), RangeFloors::new());
-        loop {
-            let next = self.bounded.range((Bound::Excluded(&start), Bound::Unbounded)).next();
-            let bound = next.map(|(bound, _)| bound.clone());
-            let leaf = bound.as_ref().and_then(|bound| self.bounded.remove(bound));
-            let leaf = leaf.unwrap_or_else(|| mem::take(&mut self.last));
-            self.heap_bytes -= bytes_of(&leaf) + if bound.is_some() { LEAF_BYTES } else { 0 };
-            steps.join(leaf);
-            if bound.as_ref().is_none_or(|bound| !span.contains(bound)) {
-                return (steps, bound);
-            }
-        }
-    }
-
-    fn put(&mut self, bound: Option<ClusteringKey>, leaf: RangeFloors) {
-        self.heap_bytes += bytes_of(&leaf) + if bound.is_some() { LEAF_BYTES } else { 0 };
-        match bound {
-            Some(bound) => drop(self.bounded.insert(bound, leaf)),
-            None => self.last = leaf,
+        let (start, mut held) = (span.start(), RangeFloors::new());
+        while !new.is_empty() {
+            self.0.change(&start, |leaf, bound| {
+                held.join(mem::take(leaf));
+                if bound.is_none_or(|bound| !span.contains(bound)) {
+                    held.join(mem::take(&mut new));
+                    *leaf = mem::take(&mut held);
+                }
+            });
         }
     }
 
     /// The floors within a slice, leaf by leaf. The slice must not be void.
     fn parts<'a>(&'a self, slice: &'a Slice) -> impl DoubleEndedIterator<Item = RangeFloors> {
-        let end = match &slice.to {
-            Bound::Included(to) | Bound::Excluded(to) => {
-                self.bounded.range((Bound::Excluded(to), Bound::Unbounded)).next().map(|(bound, _)| bound.clone())
-            }
-            Bound::Unbounded => None,
-        };
-        let last = end.is_none().then_some(&self.last);
-        let leaves =
-            self.bounded.range((Bound::Excluded(slice.start()), end.map_or(Bound::Unbounded, Bound::Included)));
-        leaves.map(|(_, leaf)| leaf).chain(last).map(|leaf| leaf.within(slice))
+        self.0.within((slice.from.as_ref(), slice.to.as_ref())).map(|leaf| leaf.within(slice))
     }
 
     /// As `RangeFloors::within`.
     pub fn within(&self, slice: &Slice) -> RangeFloors {
-        if self.bounded.is_empty() || slice.is_void() { self.last.within(slice) } else { joined(self.parts(slice)) }
+        if self.0.only().is_some() || slice.is_void() { self.0.last().within(slice) } else { joined(self.parts(slice)) }
     }
 
     /// As `RangeFloors::covered`.
     pub fn covered(&self, slice: &Slice, steps_max: usize, is_reverse: bool) -> Slice {
-        if self.bounded.is_empty() || slice.is_void() {
-            return self.last.covered(slice, steps_max, is_reverse);
+        if self.0.only().is_some() || slice.is_void() {
+            return self.0.last().covered(slice, steps_max, is_reverse);
         }
         let (mut parts, mut read, mut steps) = (self.parts(slice), Vec::new(), 0);
         while steps <= steps_max
@@ -155,9 +150,8 @@ mod tests {
                 prop_assert_eq!(&leaves.within(&Slice::all()), &model);
                 prop_assert_eq!(leaves.within(&read), model.within(&read));
                 prop_assert_eq!(leaves.covered(&read, steps_max, is_reverse), model.covered(&read, steps_max, is_reverse));
-                let all = || leaves.bounded.values().chain([&leaves.last]);
-                prop_assert_eq!(leaves.heap_bytes(), all().map(bytes_of).sum::<usize>() + leaves.bounded.len() * LEAF_BYTES);
-                prop_assert!(all().all(|leaf| leaf.iter().len() <= LEAF_STEPS_MAX + CUT_STEPS));
+                prop_assert!(leaves.0.is_exact());
+                prop_assert!(leaves.0.iter().all(|leaf| leaf.iter().len() <= LEAF_STEPS_MAX + CUT_STEPS));
             }
         }
     }

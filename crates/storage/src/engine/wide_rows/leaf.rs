@@ -1,23 +1,102 @@
 //! Neighbouring rows of a wide partition: in one buffer while all are small and plain, and else each in its own.
 
-use crate::{engine::encoded_row::StoredRow, limits::LEAF_ROWS_MAX};
+use crate::{
+    engine::{encoded_row::StoredRow, leaves},
+    limits::LEAF_ROWS_MAX,
+};
 use kula_lattice::{Columns, PackedRows, PlainRow, RowsBuilder};
 use std::{
     cmp::Ordering,
+    mem,
     ops::{Bound, Range},
+    sync::Arc,
 };
 
 /// Bytes of a row's place in a list that is half full.
 const PLACE_BYTES: usize = 2 * size_of::<StoredRow>();
+/// Allowance for the allocator's rounding of a leaf's buffers.
+const ROUNDING_BYTES: usize = 256;
 
 /// The position of the row with a key, or as `Err` that which it would get.
 pub(super) type Found = Result<usize, usize>;
 
 /// Invariant: the keys strictly ascend.
-#[derive(Clone)]
 pub(super) enum Leaf {
     Packed(PackedRows),
     Loose { rows: Vec<StoredRow>, heap_bytes: usize },
+}
+
+/// The end of a write in its leaf.
+#[derive(Default)]
+pub(super) struct Cursor {
+    /// The position after the last row that was written.
+    pub end: usize,
+    pub is_in_last_leaf: bool,
+}
+
+impl Default for Leaf {
+    fn default() -> Leaf {
+        Leaf::Packed(PackedRows::default())
+    }
+}
+
+/// The rows are measured again, because their copies have less spare room.
+impl Clone for Leaf {
+    fn clone(&self) -> Leaf {
+        match self {
+            Leaf::Packed(rows) => Leaf::Packed(rows.clone()),
+            Leaf::Loose { rows, .. } => Leaf::loose(rows.clone()),
+        }
+    }
+}
+
+impl leaves::Leaf for Leaf {
+    type Key = [u8];
+    type Bound = Arc<[u8]>;
+    type Weight = usize;
+    type Cursor = Cursor;
+
+    fn bound_bytes(bound: &Arc<[u8]>) -> usize {
+        bound.len()
+    }
+
+    #[inline]
+    fn heap_bytes(&self) -> usize {
+        match self {
+            Leaf::Packed(rows) => ROUNDING_BYTES + rows.heap_bytes(),
+            Leaf::Loose { heap_bytes, .. } => ROUNDING_BYTES + heap_bytes,
+        }
+    }
+
+    #[inline]
+    fn weight(&self) -> usize {
+        self.count()
+    }
+
+    /// A full leaf has at least two rows.
+    #[inline]
+    fn is_full(&self) -> bool {
+        match self {
+            Leaf::Packed(rows) => rows.is_full(),
+            Leaf::Loose { rows, .. } => rows.len() > LEAF_ROWS_MAX,
+        }
+    }
+
+    /// The spare room stays on the side of the write, so rows that come in either order leave full buffers behind.
+    fn split(&mut self, Cursor { end, is_in_last_leaf }: Cursor) -> Vec<(Arc<[u8]>, Leaf)> {
+        let count = self.count();
+        let lower = if is_in_last_leaf && end == count {
+            self.take(0..count)
+        } else if end > count / 2 {
+            self.take(0..count / 2)
+        } else {
+            let upper = self.take(count / 2..count);
+            mem::replace(self, upper)
+        };
+        // A zero byte after a key makes the least key above it.
+        let bound = [lower.clustering(lower.count() - 1), &[0]].concat();
+        vec![(bound.into(), lower)]
+    }
 }
 
 impl Leaf {
@@ -30,22 +109,6 @@ impl Leaf {
         match self {
             Leaf::Packed(rows) => rows.len(),
             Leaf::Loose { rows, .. } => rows.len(),
-        }
-    }
-
-    /// A full leaf has at least two rows.
-    #[inline]
-    pub fn is_full(&self) -> bool {
-        match self {
-            Leaf::Packed(rows) => rows.is_full(),
-            Leaf::Loose { rows, .. } => rows.len() > LEAF_ROWS_MAX,
-        }
-    }
-
-    pub fn heap_bytes(&self) -> usize {
-        match self {
-            Leaf::Packed(rows) => rows.heap_bytes(),
-            Leaf::Loose { heap_bytes, .. } => *heap_bytes,
         }
     }
 
@@ -139,18 +202,15 @@ impl Leaf {
     }
 
     /// Moves the rows at one end to a leaf without spare room.
-    pub fn take(&mut self, range: Range<usize>) -> Leaf {
+    fn take(&mut self, range: Range<usize>) -> Leaf {
         match self {
             Leaf::Packed(rows) => Leaf::Packed(rows.take(range)),
             // The next rows may be small again.
-            Leaf::Loose { rows, .. } if range.len() == rows.len() => {
-                std::mem::replace(self, Leaf::Packed(PackedRows::default()))
-            }
+            Leaf::Loose { rows, .. } if range.len() == rows.len() => mem::take(self),
             Leaf::Loose { rows, heap_bytes } => {
-                let taken = Leaf::loose(rows.drain(range).collect());
+                let taken = rows.drain(range).inspect(|row| *heap_bytes -= bytes_of(row)).collect();
                 rows.shrink_to(2 * rows.len());
-                *heap_bytes -= taken.heap_bytes();
-                taken
+                Leaf::loose(taken)
             }
         }
     }

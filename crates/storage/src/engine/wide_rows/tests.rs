@@ -61,8 +61,7 @@ proptest! {
             prop_assert_eq!(page.clone().visible(at(4)), expected.clone().visible(at(4)));
             prop_assert_eq!(page, expected);
             prop_assert_eq!(rows.count(), model.rows.len());
-            let leaves = rows.bounded.iter().map(|(bound, leaf)| LEAF_BYTES + bound.len() + leaf.heap_bytes());
-            prop_assert_eq!(rows.heap_bytes(), leaves.sum::<usize>() + LEAF_BYTES + rows.last.heap_bytes());
+            prop_assert!(rows.0.is_exact());
         }
     }
 }
