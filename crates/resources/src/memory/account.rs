@@ -1,12 +1,10 @@
 //! An account of memory, and the grants that messages hold of it (`docs/internals/memory.md`).
 //!
-//! Accounts form a tree. What an account holds beyond its guaranteed part is borrowed from its parent. Small and large
-//! messages are counted apart, and large ones may fill only three quarters of any account, so they are refused first.
-//! The last eighth is for messages up to `UNCOUNTED_BYTES`, which only the coordinator and Paxos count.
+//! Accounts form a tree, and admit by one rule, as CockroachDB's memory monitors do:
+//! **an account admits a message that fits its guaranteed part, or that fits its limit if its parent admits what it must borrow.**
 //!
-//! No message is too large: an account that holds no large one takes one of any size. So does an account that is at most half
-//! full, if the message alone is more than half of it. Such messages overdraw the pool, and `may_overdraw` bounds that for all
-//! accounts together. Only clients' requests wait here, and they hold nothing meanwhile, so no wait can be part of a cycle.
+//! `full_account` is that rule, and `fits` has the limit of each `Priority`. Only clients' requests wait here, and they hold
+//! nothing meanwhile, so no wait can be part of a cycle.
 
 use crate::limits::{COPIES_OF_A_ROW, SMALL_BYTES, UNCOUNTED_BYTES};
 use bytes::Bytes;
@@ -24,6 +22,18 @@ use tokio::sync::Notify;
 pub enum Size {
     Small = 0,
     Large = 1,
+}
+
+/// The class of a message, which decides how far it may fill an account. Lower ones are refused first.
+#[derive(Clone, Copy)]
+enum Priority {
+    Large,
+    Small,
+    /// At most `UNCOUNTED_BYTES`. Only the coordinator and Paxos count such messages.
+    Tiny,
+    /// A large message that is the only one of its account, or that needs more than half of an account which is at most half
+    /// full. It may pass the account's bounds, so that no row is too large to be read.
+    Alone,
 }
 
 /// Clones are the same account.
@@ -170,7 +180,7 @@ impl Account {
         loop {
             let freed = self.0.tree.freed.notified();
             // A client whose own share is full must not hold up the line of all clients.
-            let has_own_room = self.is_alone(Size::Large, bytes, 0) || self.fits(Size::Large, bytes, false);
+            let has_own_room = self.fits(self.priority(Size::Large, bytes, 0), bytes, bytes);
             match self.0.parent.as_ref().filter(|_| !self.is_top() && shared_turn.is_none()) {
                 Some(shared) if has_own_room => shared_turn = Some(shared.0.line.lock().await),
                 None if grant.try_grow(bytes).is_ok() => return grant,
@@ -225,23 +235,60 @@ impl Account {
         self.0.parent.as_ref().is_none_or(|parent| parent.0.parent.is_none())
     }
 
-    /// Whether a message may go past this account's limits. `own_bytes` of it are held already.
-    fn is_alone(&self, size: Size, bytes: usize, own_bytes: usize) -> bool {
-        let (others, half) = (self.held_by(size).saturating_sub(own_bytes), self.0.large_max / 2);
-        size == Size::Large && (others == 0 || (others <= half && own_bytes.saturating_add(bytes) > half))
+    /// The account that refuses `bytes` for a message which holds `own_bytes` already; None if the message is admitted.
+    fn full_account(&self, size: Size, bytes: usize, own_bytes: usize) -> Option<&Account> {
+        let (mut account, mut borrower, mut asked) = (self, self, bytes);
+        loop {
+            let held = account.held_by(size).saturating_add(asked);
+            let borrowed = held.saturating_sub(account.0.guaranteed[size as usize]).min(asked);
+            if borrowed == 0 {
+                return None;
+            }
+            // The pool judges a message as its borrower does, and refuses in that one's name.
+            let judge = if account.0.parent.is_some() { account } else { borrower };
+            if !account.fits(judge.priority(size, bytes, own_bytes), asked, own_bytes.saturating_add(bytes)) {
+                return Some(judge);
+            }
+            (account, borrower, asked) = (account.0.parent.as_ref()?, account, borrowed);
+        }
     }
 
-    /// Whether the node has room for a message that goes alone. The pool may be overdrawn by twice its part for large messages,
-    /// or by `COPIES_OF_A_ROW` of the largest message, which is in several accounts at once and must not refuse itself.
-    fn may_overdraw(&self, bytes: usize, own_bytes: usize) -> bool {
-        let Some(pool) = &self.0.parent else { return true };
-        let overdraft = |lent: usize| lent.saturating_add(bytes).saturating_sub(pool.0.large_max);
-        let usual_max = pool.0.large_max.saturating_mul(2);
-        if overdraft(pool.held_by(Size::Large)) <= usual_max {
+    fn priority(&self, size: Size, bytes: usize, own_bytes: usize) -> Priority {
+        let (others, half) = (self.held_by(size).saturating_sub(own_bytes), self.0.large_max / 2);
+        let message_bytes = own_bytes.saturating_add(bytes);
+        match size {
+            Size::Large if others == 0 || (others <= half && message_bytes > half) => Priority::Alone,
+            Size::Large => Priority::Large,
+            Size::Small if message_bytes > UNCOUNTED_BYTES => Priority::Small,
+            Size::Small => Priority::Tiny,
+        }
+    }
+
+    /// Whether further `bytes` of a message keep this account within the limit for their priority.
+    fn fits(&self, priority: Priority, bytes: usize, message_bytes: usize) -> bool {
+        let Node { large_max, bytes_max, .. } = *self.0;
+        let (small, large) = (self.held_by(Size::Small), self.held_by(Size::Large));
+        // A message that went past the bounds alone takes no room from small ones.
+        let all = small.saturating_add(large.min(large_max)).saturating_add(bytes);
+        message_bytes <= self.0.message_max.load(Relaxed)
+            && match priority {
+                Priority::Large => all <= bytes_max - bytes_max / 8 && large.saturating_add(bytes) <= large_max,
+                Priority::Small => all <= bytes_max - bytes_max / 8,
+                Priority::Tiny => all <= bytes_max,
+                Priority::Alone => self.0.parent.is_some() || self.may_overdraw(bytes, message_bytes),
+            }
+    }
+
+    /// The pool's limit for messages that go alone. It may be overdrawn by twice its part for large messages, or by
+    /// `COPIES_OF_A_ROW` of the largest message, which is in several accounts at once and must not refuse itself.
+    fn may_overdraw(&self, bytes: usize, message_bytes: usize) -> bool {
+        let overdraft = |lent: usize| lent.saturating_add(bytes).saturating_sub(self.0.large_max);
+        let usual_max = self.0.large_max.saturating_mul(2);
+        if overdraft(self.held_by(Size::Large)) <= usual_max {
             return true;
         }
         // This sum lacks what the pool withholds, so memory that the allocator keeps makes no row unreadable.
-        let (mut lent, mut largest) = (0, own_bytes.saturating_add(bytes));
+        let (mut lent, mut largest) = (0, message_bytes);
         for account in self.borrowers().iter().filter_map(Weak::upgrade).map(Account) {
             let held = account.held_by(Size::Large);
             lent += held.saturating_sub(account.0.guaranteed[Size::Large as usize]);
@@ -254,29 +301,6 @@ impl Account {
 
     fn borrowers(&self) -> MutexGuard<'_, Vec<Weak<Node>>> {
         self.0.tree.borrowers.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Whether this account's own limits have room. A large message that went past them alone takes none from small ones.
-    fn fits(&self, size: Size, bytes: usize, is_tiny: bool) -> bool {
-        let max = self.0.bytes_max - if is_tiny { 0 } else { self.0.bytes_max / 8 };
-        let (small, large) = (self.held_by(Size::Small), self.held_by(Size::Large));
-        (size == Size::Small || large.saturating_add(bytes) <= self.0.large_max)
-            && small.saturating_add(large.min(self.0.large_max)).saturating_add(bytes) <= max
-    }
-
-    /// The account that has no room for a message. An empty pool is reported as the account that wanted to borrow.
-    fn full_account(&self, size: Size, bytes: usize, own_bytes: usize) -> Option<&Account> {
-        let borrowed = self.held_by(size).saturating_add(bytes).saturating_sub(self.0.guaranteed[size as usize]);
-        let is_alone = self.is_alone(size, bytes, own_bytes);
-        let is_tiny = own_bytes.saturating_add(bytes) <= UNCOUNTED_BYTES;
-        match &self.0.parent {
-            _ if borrowed > 0 && own_bytes.saturating_add(bytes) > self.0.message_max.load(Relaxed) => Some(self),
-            _ if borrowed == 0 => None,
-            _ if is_alone && self.is_top() => (!self.may_overdraw(bytes, own_bytes)).then_some(self),
-            _ if !is_alone && !self.fits(size, bytes, is_tiny) => Some(self),
-            Some(pool) if self.is_top() => (!pool.fits(size, borrowed.min(bytes), is_tiny)).then_some(self),
-            parent => parent.as_ref()?.full_account(size, bytes, own_bytes),
-        }
     }
 
     /// The differences of what is borrowed add up to the right sum in any order, so no lock is needed.
