@@ -1,10 +1,10 @@
 //! The stream of an HTTP connection, which holds the connection's slot and ends when the slot is taken away.
 
-use crate::{patience::Patience, refusal::Refusal, share::Share, storm::Retries};
-use kula_resources::{Bounds, ClientMemory, Cut, Full, Memory, Slot, Slots};
+use crate::{patience::Patience, refusal::Refusal, share::Share};
+use kula_resources::{Bounds, ClientMemory, Cut, Full, Memory, RefusalPause, Slot, Slots};
 use kula_tls::ClientCertificate;
 use std::{
-    cell::{Cell, OnceCell, RefCell},
+    cell::{Cell, OnceCell},
     io,
     net::IpAddr,
     pin::Pin,
@@ -22,7 +22,7 @@ pub struct ConnectionSlots(Arc<Slots<Share>>);
 pub struct HeldSlot {
     slot: Slot<Share>,
     has_logged_in: Cell<bool>,
-    pub(crate) retries: RefCell<Retries>,
+    pub(crate) refusal_pause: RefusalPause,
     pub(crate) patience: Patience,
     /// The stop of the server; set once the connection carries a stream of events.
     stopping: OnceCell<CancellationToken>,
@@ -55,7 +55,7 @@ impl ConnectionSlots {
         let held = HeldSlot {
             slot,
             has_logged_in: Cell::new(false),
-            retries: RefCell::default(),
+            refusal_pause: RefusalPause::default(),
             patience: Patience::default(),
             stopping: OnceCell::new(),
         };

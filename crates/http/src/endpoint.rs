@@ -237,11 +237,6 @@ pub(crate) async fn serve(request: HttpRequest, mut payload: Payload, endpoint: 
         // Cannot happen: `server` gives every connection a slot.
         return HttpResponse::InternalServerError().finish();
     };
-    let wait = held.retries.borrow_mut().begin(|| endpoint.clock.mono());
-    if !wait.is_zero() && !request.path().starts_with("/healthz/") {
-        // The box keeps the timer out of the future that every request allocates.
-        Box::pin(tokio::time::sleep(wait)).await;
-    }
     let head = Head::parse(&request);
     let trace = head.as_ref().ok().and_then(|head| head.trace);
     let line = endpoint.request_line(trace);
@@ -263,7 +258,7 @@ pub(crate) async fn serve(request: HttpRequest, mut payload: Payload, endpoint: 
     let limits = [&codes::ROLE_LIMIT, &codes::PARTITION_RATE, &codes::PARTITION_DENIED];
     let is_overload =
         |it: &Problem| [&codes::OVERLOADED, &codes::TIMEOUT].contains(&it.code) || limits.contains(&it.code);
-    held.retries.borrow_mut().end(response.as_ref().is_err_and(is_overload));
+    let is_overloaded = response.as_ref().is_err_and(is_overload);
     let is_broken = response.as_ref().is_err_and(|problem| problem.close);
     let mut response = response.unwrap_or_else(|problem| {
         let trace = trace.map_or_else(|| endpoint.traces.next(), str::to_string);
@@ -288,6 +283,13 @@ pub(crate) async fn serve(request: HttpRequest, mut payload: Payload, endpoint: 
     let has_lost_login = caller.is_none() && held.has_logged_in() && !is_limited;
     if let Some(caller) = caller {
         finish_for(&caller, &mut response);
+    }
+    // The pause comes after the caller's end, so that it holds nothing of the role's limits.
+    if is_overloaded {
+        // The box keeps the timer out of the future that every request allocates.
+        Box::pin(held.refusal_pause.wait(endpoint.clock.mono())).await;
+    } else {
+        held.refusal_pause.relax();
     }
     let announced = head.as_ref().ok().and_then(|head| head.content_length);
     let is_stream = response.body().size() == BodySize::Stream;

@@ -34,9 +34,6 @@ pub(crate) const DELAYED_DESCRIPTORS_SHARE: u64 = 8;
 pub(crate) const DELAYED_DESCRIPTORS_FROM: u64 = 2_048;
 /// Connections that end their wait each second while all places are taken, so that `BACKLOG` empties in half a second.
 pub(crate) const DELAYED_A_SECOND: u32 = 2_000;
-/// Shortest and longest time between the starts of two requests of a connection whose requests keep failing for overload.
-pub(crate) const RETRIES_APART_MIN: Duration = Duration::from_millis(4);
-pub(crate) const RETRIES_APART_MAX: Duration = Duration::from_millis(256);
 /// Connections that wait to be accepted.
 pub const BACKLOG: i32 = 1_024;
 /// Time after which a client that reads nothing of its response is cut, because the response holds memory that others

@@ -1,6 +1,7 @@
-//! Slows down clients that retry at once, whose refusals would otherwise take the CPU of the requests that can succeed. Pure.
+//! Slows down clients that reconnect at once, whose refusals would otherwise take the CPU of the requests that can succeed. Pure.
 //!
-//! Such a client retries as fast as it is refused, so the node waits in its place.
+//! Such a client retries as fast as it is refused, so the node waits in its place. Requests on an open connection have a
+//! `kula_resources::RefusalPause`.
 
 use crate::limits;
 use kula_types::{Map, Mono};
@@ -42,35 +43,6 @@ impl Redials {
     }
 }
 
-/// The spacing of one connection's requests while they fail for overload.
-#[derive(Clone, Copy, Default)]
-pub struct Retries {
-    /// Time between the start of the next request and that of the one after it; zero unless the last one has failed.
-    apart: Duration,
-    not_before: Mono,
-}
-
-impl Retries {
-    /// The wait before a request. Gaps count from a request's start, so clients that pause, and slow timeouts, cause none.
-    pub fn begin(&mut self, now: impl FnOnce() -> Mono) -> Duration {
-        if self.apart.is_zero() {
-            return Duration::ZERO;
-        }
-        let now = now();
-        let begins = self.not_before.max(now);
-        self.not_before = begins.after(self.apart);
-        begins.since(now)
-    }
-
-    pub fn end(&mut self, is_overloaded: bool) {
-        if is_overloaded {
-            self.apart = (self.apart * 2).clamp(limits::RETRIES_APART_MIN, limits::RETRIES_APART_MAX);
-        } else {
-            *self = Retries::default();
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -102,22 +74,5 @@ mod tests {
     fn few_slots_or_few_descriptors_let_few_connections_wait() {
         let nodes = [(1_024, 1_024), (1_024, 4_096), (256, 1 << 20), (50_000, 1 << 20)];
         assert_eq!(nodes.map(|(slots, descriptors)| delayed_max(slots, Some(descriptors))), [0, 256, 768, 3_000]);
-    }
-
-    #[test]
-    fn only_a_connection_that_fails_again_and_again_without_a_pause_waits() {
-        // The tries in ten seconds, and those of them that waited.
-        let tries = |pause: Duration, succeeds_every: u32| {
-            let (mut retries, mut now, mut tries, mut waits) = (Retries::default(), Mono::default(), 0u32, 0);
-            while now < Mono::from_millis(10_000) {
-                let wait = retries.begin(|| now);
-                (now, tries, waits) = (now.after(wait + pause), tries + 1, waits + u32::from(!wait.is_zero()));
-                retries.end(!tries.is_multiple_of(succeeds_every));
-            }
-            (tries, waits)
-        };
-        assert_eq!(tries(REFUSAL, u32::MAX), (47, 45));
-        assert_eq!(tries(Duration::from_secs(1), u32::MAX), (10, 0));
-        assert_eq!(tries(REFUSAL, 2), (100_000, 0));
     }
 }

@@ -7,6 +7,7 @@ mod memory;
 mod pacer;
 mod partitions;
 mod rate;
+mod refusal_pause;
 mod turns;
 
 pub use connections::{Bounds, Cut, Full, Slot, Slots};
@@ -16,4 +17,5 @@ pub use memory::{
 pub use pacer::{Pacer, Work, has_p99_risen, is_strained, sum};
 pub use partitions::{PartitionLimit, PartitionLimits};
 pub use rate::RateLimiter;
+pub use refusal_pause::RefusalPause;
 pub use turns::{Counts, Demand, Flow, FlowLoad, Kind, Sender, Turn, Turns, cost};

@@ -77,3 +77,7 @@ pub(crate) const IDLE_TICKS_MAX: u32 = 2 * WINDOW_TICKS;
 pub(crate) const FLOWS_MAX: usize = 16_384;
 /// Time for which a partition with a rate saves up its requests.
 pub(crate) const PARTITION_BURST: Duration = Duration::from_secs(1);
+
+/// Shortest and longest time between two refusals of a connection that retries at once. The longest is far below clients' timeouts.
+pub(crate) const REFUSAL_PAUSE_MIN: Duration = Duration::from_millis(4);
+pub(crate) const REFUSAL_PAUSE_MAX: Duration = Duration::from_millis(256);

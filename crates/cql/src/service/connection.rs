@@ -18,6 +18,7 @@ use bytes::Bytes;
 use kula_access::{Access, AccessError, Principal};
 use kula_actor::Reply;
 use kula_operator::client_clocks::LagWatch;
+use kula_resources::RefusalPause;
 use kula_types::{Map, Mono};
 use smallvec::SmallVec;
 use std::{
@@ -46,8 +47,7 @@ pub struct Connection {
     pub clock_warning_at: Cell<Mono>,
     pub lags: RefCell<LagWatch>,
     pub(super) connecting: Cell<kula_resources::RateLimiter>,
-    /// Time before which a further refusal by a limit is answered late.
-    refusals_late_until: Cell<Mono>,
+    pub(super) refusal_pause: RefusalPause,
     /// `columns_changed` of statements, as of their last PREPARE on this connection.
     reprepared: RefCell<Map<StatementId, u64>>,
     /// Ids that the client was told to prepare again. It expects each of them back, whichever format made it.
@@ -166,7 +166,7 @@ impl Connection {
             clock_warning_at: Cell::default(),
             lags: RefCell::default(),
             connecting: Cell::default(),
-            refusals_late_until: Cell::default(),
+            refusal_pause: RefusalPause::default(),
             is_of_kula: Cell::new(false),
             is_closed: Cell::new(false),
             reprepared: RefCell::default(),
@@ -185,14 +185,9 @@ impl Connection {
         })
     }
 
-    /// Delays the refusal by a limit if it closely follows another one.
+    /// Delays the refusal by a limit if it closely follows others.
     pub async fn pace_refusal(&self) {
-        let clock = self.shared.parts.coordinators.clock();
-        let note = || self.refusals_late_until.replace(clock.mono().after(limits::REFUSALS_APART_MIN));
-        if clock.mono() < note() {
-            tokio::time::sleep(limits::REFUSAL_PAUSE).await;
-            note();
-        }
+        self.refusal_pause.wait(self.shared.parts.coordinators.clock().mono()).await;
     }
 
     fn log_in_as(&self, role: Arc<Principal>, address: std::net::IpAddr) {

@@ -5,10 +5,6 @@ use std::time::Duration;
 /// Requests of one connection that are served at once. Further ones wait in the socket, so a driver that sends thousands
 /// at once is slowed down and not refused. A quarter of a coordinator's mailbox.
 pub const REQUESTS_PER_CONNECTION: usize = 256;
-/// Time within which a second refusal by a role's or partition's limit shows that a connection does not back off, and the pause
-/// before it is answered. A flood of refusals would take as much CPU as the requests that the limit is meant to prevent.
-pub const REFUSALS_APART_MIN: Duration = Duration::from_millis(10);
-pub const REFUSAL_PAUSE: Duration = Duration::from_millis(200);
 /// Rate at which one connection of a role with limits may prepare statements and read the nodes and the schema, and the bytes of
 /// text that count as one such request. A driver connects with about twenty.
 pub const CONNECTING_PER_SECOND: u64 = 100;

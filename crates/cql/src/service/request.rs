@@ -129,6 +129,7 @@ impl Request {
         let mut response = match self.serve(operation).await {
             Ok(result) => {
                 self.receipt.succeeded();
+                self.connection.refusal_pause.relax();
                 Response::from(result)
             }
             Err(error) => {
