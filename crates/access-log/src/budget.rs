@@ -7,6 +7,7 @@ use crate::{
     outcome::{Ending, Subject},
 };
 use kula_access::RoleName;
+use kula_actor::LineBudget;
 use kula_types::Mono;
 use std::{collections::BTreeMap, time::Duration};
 
@@ -17,8 +18,7 @@ pub(crate) struct Budgets {
 }
 
 struct Budget {
-    /// The time at which the budget is whole again.
-    whole_at: Mono,
+    lines: LineBudget,
     omitted: Option<Omitted>,
     /// The time of the last count, or of the first line.
     counted_at: Mono,
@@ -36,23 +36,16 @@ pub(crate) struct Omitted {
 
 impl Budgets {
     fn entry(&mut self, now: Mono, kind: Ending, subject: &Subject) -> &mut Budget {
-        self.of.entry((subject.role.clone(), kind)).or_insert(Budget { whole_at: now, omitted: None, counted_at: now })
+        let lines = match kind {
+            Ending::Refused => LineBudget::new(limits::REFUSALS_AT_ONCE, 1, limits::REFUSAL_EVERY),
+            Ending::Failed => LineBudget::new(limits::FAILURES_AT_ONCE, 1, limits::FAILURE_EVERY),
+        };
+        self.of.entry((subject.role.clone(), kind)).or_insert(Budget { lines, omitted: None, counted_at: now })
     }
 
     /// Whether the role has room for a line of this length, which is then charged.
     pub fn spend(&mut self, now: Mono, kind: Ending, subject: &Subject, bytes: usize) -> bool {
-        let (at_once, every) = match kind {
-            Ending::Refused => (limits::REFUSALS_AT_ONCE, limits::REFUSAL_EVERY),
-            Ending::Failed => (limits::FAILURES_AT_ONCE, limits::FAILURE_EVERY),
-        };
-        let (budget, lines) =
-            (self.entry(now, kind, subject), u32::try_from(bytes.div_ceil(1 << 10)).unwrap_or(u32::MAX));
-        let whole_at = budget.whole_at.max(now).after(every.saturating_mul(lines));
-        let has_room = whole_at.since(now) <= every * at_once;
-        if has_room {
-            budget.whole_at = whole_at;
-        }
-        has_room
+        self.entry(now, kind, subject).lines.spend(now, u32::try_from(bytes.div_ceil(1 << 10)).unwrap_or(u32::MAX))
     }
 
     /// Counts a line that is left out. `of` is the number of a failed request's own line.
@@ -70,7 +63,7 @@ impl Budgets {
             if now.since(budget.counted_at) >= pause && budget.omitted.take_if(|omitted| write(omitted)).is_some() {
                 budget.counted_at = now;
             }
-            budget.omitted.is_some() || budget.whole_at > now
+            budget.omitted.is_some() || !budget.lines.is_whole(now)
         });
     }
 

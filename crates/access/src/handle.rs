@@ -5,11 +5,10 @@
 use crate::{
     AccessError, Change, PasswordHash, Permission, Permit, Principal, Resource, Rights,
     actor::{AccessActor, MakeChange, passwords::Passwords},
-    flood::Refusals,
     limits,
 };
 use futures::future::BoxFuture;
-use kula_actor::{ActorRef, Counter, Registry, Reply, Snapshot};
+use kula_actor::{ActorRef, Counter, LineBudget, Registry, Reply, Snapshot, limits::STRANGER_LINES_WINDOW};
 use kula_catalog::SchemaHandle;
 use kula_clock::Clock;
 use kula_codes::CommandDone;
@@ -51,7 +50,7 @@ pub(crate) struct Published {
 /// The way to the audit, with the bound on refusals.
 pub(crate) struct Audit {
     report: Report,
-    refusals: Mutex<Refusals>,
+    refusals: Mutex<LineBudget>,
     refused: Counter,
     /// The node's turns count the requests that a role's limit refuses.
     registry: Registry,
@@ -255,7 +254,7 @@ impl Access {
     pub fn report_refusal(&self, done: impl FnOnce() -> CommandDone) {
         let audit = &self.0.audit;
         audit.refused.inc();
-        let is_shown = audit.refusals().count(self.0.clock.mono());
+        let is_shown = audit.refusals().admits(self.0.clock.mono());
         if is_shown {
             (audit.report)(&done());
         }
@@ -271,14 +270,14 @@ impl Audit {
 
     /// Reports the number of refusals that got no line of their own, once their window is over.
     pub fn summarise(&self, now: Mono) {
-        let hidden = self.refusals().close(now);
+        let hidden = self.refusals().take_omitted(now);
         if let Some(count) = hidden {
-            let command = format!("{count} further refusals within {} s", limits::REFUSALS_WINDOW.as_secs());
+            let command = format!("{count} further refusals within {} s", STRANGER_LINES_WINDOW.as_secs());
             (self.report)(&CommandDone { command, status: 401, ..CommandDone::default() });
         }
     }
 
-    fn refusals(&self) -> MutexGuard<'_, Refusals> {
+    fn refusals(&self) -> MutexGuard<'_, LineBudget> {
         self.refusals.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

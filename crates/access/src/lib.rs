@@ -7,7 +7,6 @@
 mod actor;
 mod change;
 mod error;
-mod flood;
 mod forget;
 pub mod form;
 mod handle;

@@ -52,10 +52,6 @@ pub const WRONG_PASSWORD_PAUSE: Duration = Duration::from_millis(100);
 /// The thread rests this many times as long as the check of a wrong password took, which leaves its core to requests.
 pub const REST_PER_WRONG_CHECK: u32 = 2;
 
-/// Refusals that become audit lines within `REFUSALS_WINDOW`. Further ones are counted, and reported in one line.
-pub const REFUSALS_SHOWN_MAX: u32 = 20;
-pub const REFUSALS_WINDOW: Duration = Duration::from_secs(10);
-
 /// Part of a role's rate that it may use at once.
 pub const BURST: Duration = Duration::from_secs(1);
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// Lines about cut connections that one port may log within a window. Its metrics count all.
+/// Lines of one kind that strangers may cause within a window, such as cut connections or refused logins. Metrics count all.
 pub const STRANGER_LINES_MAX: u32 = 20;
 pub const STRANGER_LINES_WINDOW: Duration = Duration::from_secs(10);
 

@@ -3,8 +3,7 @@
 mod forgetting;
 
 use crate::{
-    flood::Refusals,
-    limits::{LEASE, REFUSALS_SHOWN_MAX, REFUSALS_WINDOW, TICK},
+    limits::{LEASE, TICK},
     machine::{Machine, Member, MemberAnswer, Members},
     *,
 };
@@ -340,16 +339,6 @@ fn bytes_are_paid_off_afterwards_and_requests_in_flight_are_counted_across_chang
     assert_eq!((reached(4_000), reached(4_001)), (Some(Limit::BytesPerSecond), Some(Limit::InFlight)));
     drop(permit);
     assert_eq!(reached(4_001), None);
-}
-
-#[test]
-fn a_flood_of_refusals_is_a_few_lines_and_a_count() {
-    let mut refusals = Refusals::default();
-    let shown = (0..10_000).filter(|at| refusals.count(Mono::from_millis(*at))).count();
-    assert_eq!(shown, REFUSALS_SHOWN_MAX as usize);
-    assert_eq!(refusals.close(Mono::from_millis(9_999)), None);
-    assert_eq!(refusals.close(Mono(REFUSALS_WINDOW)), Some(10_000 - u64::from(REFUSALS_SHOWN_MAX)));
-    assert!(refusals.count(Mono(REFUSALS_WINDOW)));
 }
 
 const CHANGES: [&str; 14] = [
