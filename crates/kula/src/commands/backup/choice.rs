@@ -1,4 +1,4 @@
-//! The backup that a command takes, in a store that several clusters may share (ADR 0048).
+//! The backup that a command takes, in a store that several clusters may share (ADR 0092).
 
 use super::{
     archive,
