@@ -7,14 +7,15 @@ use super::{Fault, Source, links};
 const CHECKLIST: &str = "docs/operate/checklist.md";
 /// All that an operator must read before production: the checklist, and each page that it links, whole and once.
 const CHECKLIST_WORDS_MAX: usize = 10_000;
-const USERS_PARTS: [&str; 3] = ["docs/start/", "docs/develop/", "docs/operate/"];
-const USERS_WORDS_MAX: usize = 50_000;
+const USERS_PARTS: [&str; 4] = ["docs/start/", "docs/develop/", "docs/operate/", CHANGELOG];
+const USERS_WORDS_MAX: usize = 44_000;
 const TASKS: &str = "docs/operate/";
 const TASK_WORDS_MAX: usize = 900;
 const PAGES: [(&str, usize); 3] =
     [("README.md", 700), ("docs/develop/guarantees.md", 1_500), ("docs/reference/performance.md", 1_500)];
 const CHANGELOG: &str = "CHANGELOG.md";
-const RELEASE_WORDS_MAX: usize = 600;
+/// All that the changelog says of one release: who must act, with the steps, what is new and what was wrong.
+const RELEASE_WORDS_MAX: usize = 1_500;
 
 pub fn check(sources: &[Source], faults: &mut Vec<Fault>) {
     let pages: Vec<&Source> = sources.iter().filter(|source| source.name.ends_with(".md")).collect();
@@ -49,7 +50,7 @@ pub fn check(sources: &[Source], faults: &mut Vec<Fault>) {
         }
     }
     let count = words_of(&pages, |name| USERS_PARTS.iter().any(|part| name.starts_with(part)));
-    bound("docs", "start, develop and operate", count, USERS_WORDS_MAX);
+    bound("docs", "start, develop and operate, with the changelog", count, USERS_WORDS_MAX);
 }
 
 fn words_of(pages: &[&Source], is_counted: impl Fn(&str) -> bool) -> usize {
@@ -108,17 +109,18 @@ mod tests {
 
     #[test]
     fn the_parts_for_users_count_together() {
-        let mut files = vec![("docs/start/a.md", text(25_000)), ("docs/develop/a.md", text(25_000))];
+        let mut files = vec![("docs/start/a.md", text(22_000)), ("docs/develop/a.md", text(21_000))];
+        files.push((CHANGELOG, text(1_000)));
         files.push(("docs/internals/a.md", text(1)));
         assert_eq!(faults_of(&files), [""; 0]);
         files.push(("docs/operate/a.md", text(1)));
-        assert_eq!(faults_of(&files), ["docs: 50001 words in start, develop and operate"]);
+        assert_eq!(faults_of(&files), ["docs: 44001 words in start, develop and operate, with the changelog"]);
     }
 
     #[test]
     fn each_release_counts_alone_with_its_sections() {
-        let changelog = format!("# Changelog\n## 0.2.0\n{}\n## 0.1.0\n### New\n{}", text(599), text(599));
-        assert_eq!(faults_of(&[(CHANGELOG, changelog)]), ["CHANGELOG.md: 601 words in 0.1.0"]);
+        let changelog = format!("# Changelog\n## 0.2.0\n{}\n## 0.1.0\n### New\n{}", text(1_499), text(1_499));
+        assert_eq!(faults_of(&[(CHANGELOG, changelog)]), ["CHANGELOG.md: 1501 words in 0.1.0"]);
     }
 
     #[test]
