@@ -46,11 +46,6 @@ suite_feed() { integration/changes/run "$binary" "$seed"; }
 suite kafka main binary "the Kafka connector with a broker, Flink and a SQL sink"
 suite_kafka() { KULA_TEST_SEED=$seed clients/kafka-connect/check; }
 
-suite api main programs "the Rust API beside the releases'"
-suite_api() {
-    for commit in 61beeb26 8346dd5a 31a6729f 0ef3b95b; do integration/api/compare.py $commit; done
-}
-
 suite install main programs "cargo install"
 suite_install() {
     cargo install --force --locked --git "file://$PWD" --root "$PWD/target/installed" kula

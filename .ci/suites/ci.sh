@@ -3,11 +3,11 @@
 if is_all; then
     binary=$PWD/target/static/kula
     crash=(--full) fuzz=(--full) histories=(-rounds 10 -seed "$seed") stories=(--first "$seed" --seeds 300) secure=()
-    backlogs=(--first "$seed" --seeds 20) releases=() mutants=()
+    backlogs=(--first "$seed" --seeds 20) mutants=()
 else
     binary=$PWD/target/ci/kula
     crash=(--images 1000) fuzz=(--inputs 2000) histories=(-rounds 1) stories=(--seeds 2) secure=(python cqlsh java)
-    backlogs=(--seeds 1) releases=(--last) mutants=(--fifth 0)
+    backlogs=(--seeds 1) mutants=(--fifth 0)
 fi
 # `cargo xtask` would wait for the lock that another lane's cargo holds.
 xtask=target/ci/xtask
@@ -37,13 +37,8 @@ suite_build() {
 }
 
 stage
-suite previous main build "earlier releases for the upgrade tests"
-suite_previous() {
-    deploy/previous
-    if is_all; then
-        for commit in 8346dd5a 31a6729f 0ef3b95b 615e5a7a 25c1d2c5; do deploy/previous $commit; done
-    fi
-}
+suite previous main build "the last release, for the upgrade tests"
+suite_previous() { deploy/previous; }
 
 stage
 suite tests main "build programs previous" "deploy/test, with its slow tests"
@@ -134,8 +129,8 @@ suite_manual() { deploy/manual --install; }
 suite licences idle "build programs" "licences, bans and sources of the dependencies"
 suite_licences() { $xtask dependencies; }
 
-suite released idle build "the programs of earlier releases"
-suite_released() { $xtask released "${releases[@]}"; }
+suite released idle build "the programs of the last release"
+suite_released() { $xtask released; }
 
 suite mutants idle build "the simulator's mutants"
 suite_mutants() { $xtask sim --mutants "${mutants[@]}"; }

@@ -25,8 +25,7 @@ backup: {store: "file:///store/prod", podAnnotations: {mesh: none}}
 
 class Rollout(unittest.TestCase):
     def test_only_an_explicit_value_leaves_the_restarts_to_kubernetes(self):
-        # `helm upgrade --reuse-values` from 0.3.0 has no section `rollout`.
-        strategies = {(): "OnDelete", ("rollout=null",): "OnDelete", ("rollout.enabled=false",): "RollingUpdate"}
+        strategies = {(): "OnDelete", ("rollout.enabled=false",): "RollingUpdate"}
         for sets, strategy in strategies.items():
             objects = render(*sets)
             self.assertEqual(objects["StatefulSet/db"]["spec"]["updateStrategy"]["type"], strategy)
@@ -44,9 +43,8 @@ class Settings(unittest.TestCase):
         run(KULA, "config", "show", env=added)
         return added
 
-    def test_readiness_asks_whether_the_node_counts_as_a_replica_if_its_release_knows_that(self):
-        cases = ("image.tag=0.5.0", "replica"), ("image.tag=0.10.1", "replica"), ("image.tag=0.4.0", "serving")
-        for value, route in (*cases, ("readinessPath=/healthz/serving", "serving")):
+    def test_readiness_asks_whether_the_node_counts_as_a_replica(self):
+        for value, route in (("image.tag=0.5.0", "replica"), ("readinessPath=/healthz/serving", "serving")):
             probe = container(render(value), "kula")["readinessProbe"]
             self.assertEqual(probe["httpGet"]["path"], f"/healthz/{route}")
 
@@ -229,7 +227,7 @@ class Values(unittest.TestCase):
         """`helm upgrade --reuse-values` puts the installed chart's defaults in the place of the new ones."""
         with tempfile.TemporaryDirectory() as folder:
             chart = shutil.copytree(DEPLOY / "helm/kula", f"{folder}/kula")
-            shutil.copy(DEPLOY / "tests/values-0.3.0.yaml", f"{chart}/values.yaml")
+            shutil.copy(DEPLOY / "tests/values-0.5.0.yaml", f"{chart}/values.yaml")
             sets = (ALL_PODS, "monitoring.enabled=true")
             self.assertEqual(render(*sets, chart=chart), render(*sets))
 

@@ -92,11 +92,7 @@ enum Chore {
     #[command(subcommand)]
     Bench(bench::Bench),
     /// Compile each release's actor template, example actors and client examples against this checkout
-    Released {
-        /// Only the last release
-        #[arg(long)]
-        last: bool,
-    },
+    Released,
     /// Write docs/internals/promises.md from the marks in tests
     Promises,
     /// Run every command of a page as a newcomer would; what it prints must be what the page shows
@@ -177,7 +173,7 @@ fn run() -> anyhow::Result<()> {
         Chore::Applications(applications) => applications.run(&root),
         Chore::Page(page) => page.run(&root),
         Chore::Differential(differential) => differential.run(&root),
-        Chore::Released { last } => released::run(&root, last),
+        Chore::Released => released::run(&root),
         Chore::Promises => promises::run(&root),
         Chore::Bench(bench) => bench.run(&root),
         Chore::Sim(sim) => sim.run(&root),

@@ -1,4 +1,4 @@
-//! `cargo xtask released`: compiles each release's actor template, example actors and client examples against this
+//! `cargo xtask released`: compiles the last release's actor template, example actors and client examples against this
 //! checkout (`docs/develop/rust-api.md`).
 //!
 //! The old programs join a copy of the workspace whose other members are links to the checkout. Cargo then reuses the build of the
@@ -14,8 +14,8 @@ use crate::{
 use anyhow::{Context, ensure};
 use std::{fs, os::unix::fs::symlink, path::Path, process::Command};
 
-/// The commits of the releases, newest first: 0.5.0, 0.4.0, 0.3.0 and 0.2.0.
-const RELEASES: [&str; 4] = ["61beeb26", "8346dd5a", "31a6729f", "0ef3b95b"];
+/// The commit of 0.5.0.
+const RELEASE: &str = "61beeb26";
 const EXAMPLE_ACTORS: [&str; 2] = ["audit", "expiry"];
 /// Names for the template, one for each choice of its flags.
 const TEMPLATE_ACTORS: [(&str, Flags); 4] = [
@@ -26,8 +26,6 @@ const TEMPLATE_ACTORS: [(&str, Flags); 4] = [
 ];
 /// Top folders that hold members of the workspace.
 const LINKED: [&str; 4] = ["crates", "fuzz", "integration", "xtask"];
-/// The places of the page on clients in the releases, newest first.
-const CLIENT_PAGES: [&str; 2] = ["docs/develop/clients.md", "docs/clients.md"];
 const CLIENT_MANIFEST: &str = r#"
 [package]
 name = "released-client"
@@ -40,17 +38,12 @@ serde_json.workspace = true
 tokio.workspace = true
 "#;
 
-pub fn run(root: &Path, is_last_only: bool) -> anyhow::Result<()> {
-    let releases = if is_last_only { &RELEASES[..1] } else { &RELEASES[..] };
-    releases.iter().try_for_each(|release| compile(root, release))
-}
-
-fn compile(root: &Path, release: &str) -> anyhow::Result<()> {
+pub fn run(root: &Path) -> anyhow::Result<()> {
     // Cargo finds the checkout's configuration only from a folder below it.
     let (workspace, target) = (root.join("target/released"), long::target(root));
     link_workspace(root, &workspace)?;
     let (old, programs) = (workspace.join("old"), workspace.join("programs"));
-    export(root, release, &old)?;
+    export(root, RELEASE, &old)?;
     for name in EXAMPLE_ACTORS {
         move_folder(&old.join("crates").join(name), &programs.join(name))?;
         rename_package(&programs.join(name), name)?;
@@ -64,10 +57,10 @@ fn compile(root: &Path, release: &str) -> anyhow::Result<()> {
 
     let environment = [("CARGO_TARGET_DIR", target.display().to_string())];
     cargo(&workspace, &["build", "--offline", "--package", "released-*", "--lib", "--tests"], &environment)
-        .with_context(|| format!("an actor of {release} no longer compiles"))?;
+        .with_context(|| format!("an actor of {RELEASE} no longer compiles"))?;
     cargo(&workspace, &["test", "--offline", "--package", "released-client", "--doc"], &environment)
-        .with_context(|| format!("a client example of {release} no longer compiles"))?;
-    println!("{release}: the template in four forms, {}, and the client's examples compile", EXAMPLE_ACTORS.join(", "));
+        .with_context(|| format!("a client example of {RELEASE} no longer compiles"))?;
+    println!("{RELEASE}: the template in four forms, {}, and the client's examples compile", EXAMPLE_ACTORS.join(", "));
     Ok(())
 }
 
@@ -115,7 +108,6 @@ fn rename_package(folder: &Path, name: &str) -> anyhow::Result<()> {
 fn client_examples(old: &Path) -> anyhow::Result<String> {
     let library = read(&old.join("crates/client/src/lib.rs"))?;
     let header = Vec::from_iter(library.lines().take_while(|line| line.starts_with("//!"))).join("\n");
-    let mut pages = CLIENT_PAGES.iter().map(|page| old.join(page));
-    let page = pages.find(|page| page.exists()).context("the release has no page on clients")?;
+    let page = old.join("docs/develop/clients.md");
     Ok(format!("{header}\n#![doc = include_str!({page:?})]\n"))
 }

@@ -73,8 +73,6 @@ pub struct ChangeContext<'a> {
     pub by: &'a Principal,
     /// The hash of `Change::new_password`.
     pub hash: Option<PasswordHash>,
-    /// Whether every member can read the permissions about masks.
-    pub knows_masks: bool,
 }
 
 impl Change {
@@ -87,26 +85,6 @@ impl Change {
 
     pub(crate) fn new_audit(&self) -> Option<Audit> {
         if let Change::Create { options, .. } | Change::Alter { options, .. } = self { options.audit } else { None }
-    }
-
-    /// The first part of the change that nodes before cluster format 7 cannot store.
-    pub(crate) fn part_of_format_7(&self) -> Option<&'static str> {
-        match self {
-            Change::Create { role, .. } if !role.is_plain() => {
-                Some("a name with more than 64 characters, or with others than ASCII letters, digits and _ - . @,")
-            }
-            Change::Create { options, .. } | Change::Alter { options, .. } => {
-                let limit = options.limits.iter().map(|it| it.0).find(|limit| *limit as usize >= Limit::REFUSING);
-                limit
-                    .map(Limit::name)
-                    .or(self.new_password().and_then(Password::given_hash).map(|_| "a hashed password"))
-            }
-            Change::Grant { privilege, .. } | Change::Revoke { privilege, .. } => {
-                matches!(privilege, Privilege::Permissions { on: Resource::AllTables(_), .. })
-                    .then_some("a permission on all tables of a keyspace")
-            }
-            Change::Drop { .. } | Change::Created { .. } => None,
-        }
     }
 
     /// Whether the change sets a role's audit, or ends it for the members of an audited role.
@@ -282,21 +260,15 @@ impl Privilege {
         &self,
         roles: &mut Roles,
         role: &RoleName,
-        (&ChangeContext { schema, by, knows_masks, .. }, is_grant): (&ChangeContext<'_>, bool),
+        (&ChangeContext { schema, by, .. }, is_grant): (&ChangeContext<'_>, bool),
         set: impl Fn(&mut Flag),
     ) -> Result<(), AccessError> {
         let (resource, permissions) = match self {
             Privilege::Permissions { permissions, on } if *permissions == on.applicable() => {
-                let is_included = |it: &Permission| {
-                    !it.is_about_masks() || (knows_masks && (!is_grant || by.holds(*it, on.borrowed())))
-                };
+                let is_included = |it: &Permission| !it.is_about_masks() || !is_grant || by.holds(*it, on.borrowed());
                 (on.clone(), permissions.iter().filter(is_included).map(Some).collect())
             }
-            Privilege::Permissions { permissions, on } => {
-                let why = "the permissions about masks need a newer cluster format; run `kula upgrade finalize` first";
-                require(knows_masks || !permissions.iter().any(Permission::is_about_masks), why)?;
-                (on.clone(), permissions.iter().map(Some).collect())
-            }
+            Privilege::Permissions { permissions, on } => (on.clone(), permissions.iter().map(Some).collect()),
             Privilege::Role(granted) => (Resource::Role(granted.to_string()), vec![None]),
         };
         let Some(id) = roles.id_of(&resource, schema) else { return Err(unknown(resource, schema)) };
@@ -332,7 +304,7 @@ const BUILT_IN: &str = "the role operator is built in: it cannot be altered, dro
 /// Grants the permissions on a new object that its creator does not hold already.
 fn grant_to_creator(roles: &mut Roles, on: Resource, context: &ChangeContext<'_>) -> Result<(), AccessError> {
     let by = context.by;
-    let is_new = |it: &Permission| !by.holds(*it, on.borrowed()) && (context.knows_masks || !it.is_about_masks());
+    let is_new = |it: &Permission| !by.holds(*it, on.borrowed());
     // Each is granted by itself, because `ALL` has only those about masks that the granting role holds.
     on.applicable().iter().filter(is_new).try_for_each(|permission| {
         let privilege = Privilege::Permissions { permissions: [permission].into_iter().collect(), on: on.clone() };

@@ -4,8 +4,6 @@ use std::time::Duration;
 
 /// Bytes of a role's name. Names that a secrets manager generates have up to 100.
 pub const NAME_BYTES_MAX: usize = 255;
-/// Bytes of a name before cluster format 7: the bound of a certificate's common name (RFC 5280).
-pub(crate) const PLAIN_NAME_BYTES_MAX: usize = 64;
 
 /// Bytes of a password. A generated passphrase is far shorter.
 pub const PASSWORD_BYTES_MAX: usize = 4_096;

@@ -1,9 +1,6 @@
 //! The name of a role.
 
-use crate::{
-    AccessError,
-    limits::{NAME_BYTES_MAX, PLAIN_NAME_BYTES_MAX},
-};
+use crate::{AccessError, limits::NAME_BYTES_MAX};
 use serde::Serialize;
 use std::{
     borrow::{Borrow, Cow},
@@ -32,11 +29,6 @@ impl RoleName {
     /// The name as one word of a shell's command, for advice and for the command log.
     pub fn quoted(&self) -> Cow<'_, str> {
         quoted(&self.0)
-    }
-
-    /// Whether nodes before cluster format 7 can store the name.
-    pub(crate) fn is_plain(&self) -> bool {
-        self.0.len() <= PLAIN_NAME_BYTES_MAX && is_word(&self.0)
     }
 
     pub(crate) fn shared(&self) -> Arc<str> {

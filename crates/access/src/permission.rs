@@ -18,7 +18,6 @@ pub enum Permission {
     Describe = 6,
     Monitor = 7,
     Operate = 8,
-    /// The permissions about masks exist from cluster format 5 on.
     Unmask = 9,
     SelectMasked = 10,
 }
@@ -40,7 +39,7 @@ pub enum Resource<Text = String> {
     },
     AllRoles,
     Role(Text),
-    /// The tables of a keyspace without the keyspace itself. From cluster format 7 on.
+    /// The tables of a keyspace without the keyspace itself.
     AllTables(Text),
 }
 

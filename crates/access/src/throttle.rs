@@ -42,7 +42,7 @@ pub struct Permit(Option<Arc<Usage>>);
 impl Limit {
     pub const ALL: [Limit; 5] =
         [Limit::RequestsPerSecond, Limit::BytesPerSecond, Limit::InFlight, Limit::Weight, Limit::StatementTimeoutMs];
-    /// The number of limits that refuse requests, which come first. The others need cluster format 7.
+    /// The number of limits that refuse requests, which come first.
     pub(crate) const REFUSING: usize = 3;
 
     /// The name in JSON and in the `OPTIONS` of CQL.

@@ -26,10 +26,6 @@ pub struct Registry {
     shared: Arc<Shared>,
 }
 
-// Programs of 0.2.0 may rely on these traits. Meters and accounts are counters that outlive an actor's panic.
-impl std::panic::UnwindSafe for Registry {}
-impl std::panic::RefUnwindSafe for Registry {}
-
 struct Shared {
     actors: Mutex<BTreeMap<Arc<str>, Metered>>,
     metrics: Mutex<Metrics>,

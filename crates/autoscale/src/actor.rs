@@ -281,10 +281,10 @@ fn seen(
     };
     let waits = |(id, view): (NodeId, &PeerView)| ring.node(id).is_none().then(|| (id, view.introduction.name.clone()));
     // New nodes may be modelled on the acting member, and must have weight.
-    let may_act = |id: NodeId| !ring.forgets_history() || ring.node(id).is_some_and(|node| node.weight > 0);
+    let may_act = |id: NodeId| ring.node(id).is_some_and(|node| node.weight > 0);
     let is_healthy = ring.nodes.iter().all(|node| is_up(node.id) && !ring.is_lost(node.id));
     ClusterView {
-        acts: acting(ring, ring.voters().iter().filter(|id| is_up(**id) && may_act(**id)).map(name)),
+        acts: acting(ring.voters().iter().filter(|id| is_up(**id) && may_act(**id)).map(name)),
         ring: RingView {
             members: stays.into_iter().map(member).collect(),
             uncounted: leaves.into_iter().map(member).collect(),
@@ -292,7 +292,7 @@ fn seen(
             datacentres: ring.datacentres_in_use(),
             is_moving: ring.transfer.is_some(),
             // A replacement would resume a transfer that an operator has paused.
-            replaces_while_moving: ring.forgets_history() && ring.transfer.iter().all(|transfer| !transfer.is_paused),
+            replaces_while_moving: ring.transfer.iter().all(|transfer| !transfer.is_paused),
             rested: Duration::ZERO,
         },
         in_ring: ring.nodes.iter().map(|node| (node.id, node.name.clone())).collect::<BTreeMap<_, _>>(),
@@ -305,9 +305,9 @@ fn seen(
 }
 
 /// The one of the members that are `up` which acts. That with the lowest number is removed last, so it sees all others
-/// leave. Releases before format 5 take the first in the ring, and all members must follow one rule.
-fn acting(ring: &Ring, mut up: impl Iterator<Item = String>) -> Option<String> {
-    if ring.format < 5 { up.next() } else { up.min_by(|one, other| numbered(one).cmp(&numbered(other))) }
+/// leave.
+fn acting(up: impl Iterator<Item = String>) -> Option<String> {
+    up.min_by(|one, other| numbered(one).cmp(&numbered(other)))
 }
 
 /// Plans the steps and commits them, unless the ring changes in between: then another member was faster.
@@ -439,7 +439,7 @@ impl Handler<RouteRequest> for AutoscaleActor {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kula_placement::{KeyspaceSettings, Partitioner, RingContextKey, RingFacts, RingNode, Secret};
+    use kula_placement::{KeyspaceSettings, Partitioner, RingContextKey, RingNode, Secret};
 
     fn id<T: serde::de::DeserializeOwned>(number: u32) -> T {
         serde_json::from_value(json!(format!("{number:08x}-0000-4000-8000-000000000000"))).unwrap()
@@ -454,7 +454,7 @@ mod tests {
         let key = RingContextKey { id: 1, secret: Secret::new([7; 32]), retired: None };
         let first =
             Ring::first(id(9), "test".into(), Partitioner::Murmur3, 16, (1..=5).map(node).collect(), key).unwrap();
-        let mut facts = RingFacts { format: 6, ..first.facts().clone() };
+        let mut facts = first.facts().clone();
         facts.keyspaces.insert("kv".parse().unwrap(), KeyspaceSettings::default());
         Ring::new(facts).unwrap()
     }

@@ -30,8 +30,8 @@ use kula_wire::{
     Blob, Service,
     verbs::{
         backup::{
-            AskBackupState, AskBackupStrain, AskDropped, AskJobReport, AskTableRestore, BackupState, Busy, KeepDropped,
-            ReadDropped, StartBackupJob,
+            AskBackupState, AskDropped, AskJobReport, AskTableRestore, BackupState, Busy, KeepDropped, ReadDropped,
+            StartBackupJob,
         },
         tasks::TaskId,
     },
@@ -346,11 +346,7 @@ impl Handler<InboundBatch> for BackupActor {
 
     fn handle(&mut self, InboundBatch { frames }: InboundBatch, ctx: &mut Self::Context) {
         for inbound in frames {
-            if inbound.read::<AskBackupStrain>().is_ok() {
-                // Only nodes of an earlier release ask here.
-                self.pacer().asked(self.parts.node.clock.mono());
-                inbound.reply_of::<AskBackupStrain>().send(self.pacer().foreground());
-            } else if inbound.read::<AskBackupState>().is_ok() {
+            if inbound.read::<AskBackupState>().is_ok() {
                 self.member_asked.notify_one();
                 self.answer_state(inbound.reply_of::<AskBackupState>(), ctx);
             } else if let Ok(AskBackupStep { task }) = inbound.read() {

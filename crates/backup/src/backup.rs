@@ -88,9 +88,7 @@ impl Backup {
         if let Some(in_time) = backup.without_late_snapshots() {
             backup = Backup::new(name.clone(), in_time)?;
         }
-        if backup.ring.forgets_history() {
-            backup.used = Some(backup.keyspaces_ever_used(repository)?);
-        }
+        backup.used = Some(backup.keyspaces_ever_used(repository)?);
         repository.put_document(&name.manifest(), &backup.manifest())
     }
 

@@ -8,13 +8,12 @@ use crate::{
     background::unblocked,
     dropped::Kept,
     limits::MEMBER_TIMEOUT,
-    order::{States, all_members, check_format},
+    order::{States, all_members},
 };
 use futures::future::join_all;
 use kula_actor::{ActorRef, Gauge, Reply};
 use kula_clock::{Clock, Entropy};
 use kula_operator::{Steer, TaskControl};
-use kula_transport::TransportError;
 use kula_types::NodeId;
 use kula_wire::{
     Blob, Verb,
@@ -68,7 +67,6 @@ impl Backups {
         sources: Option<SourceSet>,
     ) -> Result<Job, BackupError> {
         let (task, ring) = (self.node.operator.new_task_id()?, self.node.ring.load());
-        check_format(sources.is_none() || ring.records_restores())?;
         let job = Job::new(
             JobKind::Restore,
             task,
@@ -97,7 +95,6 @@ impl Backups {
         backup: BackupName,
         sources: SourceSet,
     ) -> Result<Started, BackupError> {
-        check_format(self.node.ring.load().records_restores())?;
         let source = TableSource::Backup { store, backup: backup.clone() };
         self.before_restore((backup, sources.cut), Work::Survey { source, table: None, sources }).await
     }
@@ -153,7 +150,6 @@ impl Backups {
         store: StoreAccess,
         calls: impl FnOnce(&Repository) -> Result<T, BackupError> + Send + 'static,
     ) -> Result<T, BackupError> {
-        store.location.url.check_format(self.node.ring.load().format.into())?;
         let (entropy, memory) = (self.entropy.clone(), self.node.registry.memory().clone());
         unblocked(move || calls(&Repository::of_job(store, TaskControl::default(), entropy, memory)?)).await
     }
@@ -163,9 +159,6 @@ impl Backups {
         let Some((first, others)) = order.members().split_first() else {
             return Err(BackupError::refused("the job has no members"));
         };
-        if let Some((url, _)) = order.backup() {
-            url.check_format(self.node.ring.load().format.into())?;
-        }
         // Of two jobs that start at the same time, the first member takes one.
         self.start_at(first.id, order).await?;
         let answers = join_all(others.iter().map(|member| self.start_at(member.id, order))).await;
@@ -194,10 +187,6 @@ impl Backups {
             states.insert(me, own.await?);
         }
         for (node, answer) in self.node.operator.ask_members(&AskBackupState, MEMBER_TIMEOUT).await {
-            // Such a node could not read a list of tasks with a backup in it either.
-            if matches!(answer, Err(TransportError::UnknownVerb { .. })) {
-                return Err(BackupError::refused(format!("{} runs a release without backups", ring.name_of(node))));
-            }
             states.extend(answer.ok().map(|state| (node, state)));
         }
         Ok(states)

@@ -147,8 +147,10 @@ pub const RESUME_VOLUMES: usize = 8;
 /// The most by which a restored time may lie before the one that was asked for. A longer pause ends an interval.
 pub const PAUSE_MAX: Duration = Duration::from_secs(15);
 /// The most by which a mark that stands in for a backup may lie after that backup's start. With an archive,
-/// a backup of cluster format 6 takes at least as long.
+/// a backup takes at least as long.
 pub const STAND_IN_LATER_MAX: Duration = Duration::from_secs(2);
+/// The cluster format from which stored backups have taken that long.
+pub const STAND_IN_FORMAT: u8 = 6;
 /// Age of a mark's first time from which a fault counts as its cause.
 pub const STALL_MIN: Duration = Duration::from_secs(3);
 /// Time before the start of a backup from which a restore replays the archive. A write that was under way then may be in the

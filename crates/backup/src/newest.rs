@@ -23,9 +23,7 @@ impl NewestBackup {
     pub fn record(&self, node: &Node, began: Timestamp) {
         let seconds = began.micros() / 1_000_000;
         self.0.set(seconds);
-        if node.ring.load().has_epochs() {
-            // After a failure a restarted node shows an older time, so the alert comes too early at worst.
-            drop(atomic::write_atomic(&*node.disk, FILE, FORMAT, &seconds.to_le_bytes()));
-        }
+        // After a failure a restarted node shows an older time, so the alert comes too early at worst.
+        drop(atomic::write_atomic(&*node.disk, FILE, FORMAT, &seconds.to_le_bytes()));
     }
 }

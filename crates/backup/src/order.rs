@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 pub struct Order {
     pub store: StoreAccess,
     pub job: Job,
-    /// The copies that a restore reads, from cluster format 5 on; None for all.
+    /// The copies that a restore reads; None for all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sources: Option<SourceSet>,
 }
@@ -52,7 +52,7 @@ pub struct Member {
     pub guests: Vec<GuestEpoch>,
 }
 
-/// The order for a job that the members of a cluster in format 4 or later share.
+/// The order for a job that the members share.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Assignment {
@@ -68,7 +68,7 @@ pub struct Assignment {
 pub enum Work {
     /// Fails at the first damage.
     Verify { store: StoreAccess, backup: BackupName },
-    /// Reports the damage of one table's copies, or of all. From cluster format 5 on.
+    /// Reports the damage of one table's copies, or of all.
     Survey { source: TableSource, table: Option<TableId>, sources: SourceSet },
     /// As `Survey` of the restore's source. It also fails if the target does not take some row. From cluster format 8 on.
     SurveyFor { source: TableSource, restore: TableRestoreId, sources: SourceSet },
@@ -181,7 +181,7 @@ pub(crate) fn table_members(
     states: &States,
     settings: &KeyspaceSettings,
 ) -> Result<Vec<Member>, BackupError> {
-    if DrillMutant::RestoreNeedsAllMembers.is_planted() || !ring.records_restores() {
+    if DrillMutant::RestoreNeedsAllMembers.is_planted() {
         return all_members(ring, states);
     }
     let is_up = |node| states.contains_key(&node);
@@ -199,16 +199,9 @@ pub(crate) fn table_members(
 }
 
 fn members_up(ring: &Ring, states: &States) -> Result<Vec<Member>, BackupError> {
-    check_format(ring.has_epochs())?;
     check_idle(ring, states)?;
     check_no_transfer(ring)?;
     Ok(states.keys().map(|&id| Member { id, name: ring.name_of(id), guests: Vec::new() }).collect())
-}
-
-pub(crate) fn check_format(is_new_enough: bool) -> Result<(), BackupError> {
-    is_new_enough
-        .then_some(())
-        .ok_or_else(|| BackupError::refused("this needs a newer cluster format; run `kula upgrade finalize` first"))
 }
 
 fn check_idle(ring: &Ring, states: &States) -> Result<(), BackupError> {

@@ -1,5 +1,5 @@
 //! The words by which `kula backup restore` recognises the refusals after which another source may pass. They share their codes
-//! with other refusals, and nodes of release 0.3.0 use the same words, so they must not change.
+//! with other refusals, and nodes of the last release use the same words, so they must not change.
 
 pub const BROKEN_ARCHIVE: &str = "the archive is broken";
 pub(crate) const OTHER_TIME: &str = "has an unfinished restore of another time or source, which TRUNCATE gives up";

@@ -3,8 +3,6 @@
 //! A change is synced inside the handler, so the actor must run on a thread where nothing urgent waits. A panic fences
 //! the node.
 
-pub(crate) mod released;
-
 use crate::{
     CatalogError, Changed, Effect, Event, Forced, Get, Machine, OperationId, Peer, PeerMessage, Pull, SchemaChanged,
     SchemaHandle, SetState, StepContext, Submit, Subscribe, limits, machine::Live, peer_messages::Unanswered,

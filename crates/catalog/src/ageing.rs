@@ -1,7 +1,7 @@
 //! The cluster of `cluster_model` over a long history: what it forgets, what a returning node changes, what a change costs.
 
 use crate::{
-    Change, Changed, Forced, Machine, OperationId, StateFile,
+    Changed, Command, Forced, Machine, OperationId, StateFile,
     cluster_model::{World, create_keyspace, create_table, name},
     limits::APART_MAX,
     scripts::node_id,
@@ -12,12 +12,12 @@ use kula_schema::{Schema, TableKind, form};
 use kula_types::{Horizon, Seal, Timestamp};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-fn table(called: &str) -> Change {
+fn table(called: &str) -> Command {
     create_table("kv", called, TableKind::Lww)
 }
 
-fn drop_table(called: &str) -> Change {
-    Change::DropTable { keyspace: name("kv"), name: name(called).into() }
+fn drop_table(called: &str) -> Command {
+    Command::DropTable { keyspace: name("kv"), name: name(called).into() }
 }
 
 impl World {
@@ -26,7 +26,7 @@ impl World {
     }
 
     /// Makes a change and waits for its answer; None if it failed.
-    fn change(&mut self, node: u8, change: Change) -> Option<Changed> {
+    fn change(&mut self, node: u8, change: Command) -> Option<Changed> {
         let id = self.answers.len() as u64 + 1;
         // Forgetting must also be safe for what an operator forces through a node that is cut off.
         self.machines.get_mut(&node_id(node)).unwrap().set_forced(Forced { removals: true, changes: true });
@@ -49,7 +49,7 @@ impl World {
         for _ in 0..runs {
             self.change(1, create_keyspace("test", 1)).unwrap();
             (0..3).for_each(|it| _ = self.change(2, create_table("test", &format!("t{it}"), TableKind::Lww)).unwrap());
-            self.change(1, Change::DropKeyspace { name: name("test") }).unwrap();
+            self.change(1, Command::DropKeyspace { name: name("test") }).unwrap();
         }
         self.run_for(Duration::from_secs(3));
     }
@@ -58,7 +58,7 @@ impl World {
 #[test]
 fn a_node_that_returns_brings_no_dropped_table_back_and_loses_no_newer_one() {
     for seed in 0..40 {
-        let mut world = World::new(seed, seed % 2 * 10).finalized(1);
+        let mut world = World::new(seed, seed % 2 * 10).forgetting_at(1);
         let (mut created, mut dropped) = (BTreeSet::new(), BTreeSet::new());
         for step in 0..40 {
             let node = 1 + u8::try_from(world.random.below(3)).unwrap();
@@ -94,7 +94,7 @@ fn a_node_that_returns_brings_no_dropped_table_back_and_loses_no_newer_one() {
 
 #[test]
 fn a_directory_from_before_a_forgotten_drop_ends_with_the_schema_of_the_others() {
-    let mut world = World::new(1, 0).finalized(1);
+    let mut world = World::new(1, 0).forgetting_at(1);
     world.suite(1);
     world.change(1, table("old")).unwrap();
     let mut before = Schema::clone(&world.of(3));
@@ -120,7 +120,7 @@ fn a_directory_from_before_a_forgotten_drop_ends_with_the_schema_of_the_others()
 #[test]
 fn definitions_made_at_once_are_one_at_any_moment_of_an_era() {
     for seed in 0..120 {
-        let mut world = World::new(seed, 0).finalized(1);
+        let mut world = World::new(seed, 0).forgetting_at(1);
         world.change(1, table("t")).unwrap();
         world.run_for(Duration::from_secs(1));
         world.ask(10, 1, 10, drop_table("t"));
@@ -134,22 +134,18 @@ fn definitions_made_at_once_are_one_at_any_moment_of_an_era() {
 }
 
 #[test]
-fn finalizing_frees_the_schema_and_later_runs_leave_nothing() {
-    let mut world = World::new(1, 0);
-    world.suite(10);
+fn later_runs_leave_nothing_in_the_schema() {
+    let mut world = World::new(1, 0).forgetting_at(4);
     let size = |world: &World| form::encode(world.schema()).unwrap().len();
-    let full = size(&world);
-    world = world.finalized(4);
-    world.run_for(Duration::from_secs(3));
-    let freed = size(&world);
-    assert!(freed < full / 5, "{freed} of {full}");
+    world.suite(10);
+    let before = size(&world);
     world.suite(30);
-    assert!(size(&world) <= freed + 2, "only the digits of the era grow");
+    assert!(size(&world) <= before + 2, "only the digits of the era grow");
 }
 
 #[test]
 fn a_change_is_sent_at_its_own_size_beside_tables_and_beside_tombstones() {
-    let mut world = World::new(1, 0).finalized(1);
+    let mut world = World::new(1, 0).forgetting_at(1);
     let cost = |world: &mut World, change| {
         world.run_for(Duration::from_secs(3));
         world.sent_bytes = 0;
@@ -162,7 +158,7 @@ fn a_change_is_sent_at_its_own_size_beside_tables_and_beside_tombstones() {
     assert!(cost(&mut world, table("b")) < first + 10);
     let seal = Seal { sealed: Some(Horizon { epoch: 1, date: Timestamp::MIN }), ..Seal::default() };
     let tables = world.schema().tables().map(|table| table.id).collect();
-    assert!(cost(&mut world, Change::AdvanceSeals { tables, seal }) < 2 * 100 * 50, "an id for each table and peer");
+    assert!(cost(&mut world, Command::advance_seals(tables, seal)) < 2 * 100 * 50, "an id for each table and peer");
 
     world.cut_off = vec![node_id(3)];
     world.suite(60);
@@ -178,10 +174,7 @@ fn a_change_is_sent_at_its_own_size_beside_tables_and_beside_tombstones() {
 fn a_node_that_may_not_know_the_open_era_changes_nothing_until_it_is_confirmed() {
     use crate::SchemaState::*;
     let set = |world: &mut World, state| world.machines.get_mut(&node_id(3)).unwrap().set_state(state);
-    let mut world = World::new(1, 0);
-    set(&mut world, Restored);
-    assert!(world.change(3, table("before_eras")).is_some());
-    world = world.finalized(1);
+    let mut world = World::new(1, 0).forgetting_at(1);
     world.suite(1);
     set(&mut world, New);
     assert!(world.change(3, table("with_eras")).is_some());
@@ -204,51 +197,41 @@ fn a_node_that_may_not_know_the_open_era_changes_nothing_until_it_is_confirmed()
 #[test]
 fn the_join_of_a_schema_that_would_drop_a_table_is_refused() {
     let [mut world, other] = ["ours", "theirs"].map(|called| {
-        let mut world = World::new(1, 0).finalized(1);
+        let mut world = World::new(1, 0).forgetting_at(1);
         world.suite(1);
         world.change(1, table(called)).unwrap();
         world.suite(1);
         world
     });
     let before = world.of(1);
-    assert_eq!(world.change(1, Change::Restore { schema: other.of(1) }), None);
-    assert_eq!(world.change(1, Change::Restore { schema: before.clone() }), Some(Changed::Restored));
+    assert_eq!(world.change(1, Command::Join { schema: other.of(1) }), None);
+    assert_eq!(world.change(1, Command::Join { schema: before.clone() }), Some(Changed::Restored));
     assert_eq!(world.of(1), before);
 }
 
 #[test]
-fn rounds_await_the_guests_from_before_format_6_and_those_of_a_keyspace_that_was_sloppy() {
+fn rounds_await_the_guests_of_a_keyspace_that_was_sloppy() {
     use kula_placement::{KeyspaceSettings, Mode};
-    let awaited = |world: &World, table| world.of(1).resolve("shop", table).unwrap().awaiting_guests().is_all();
-    // With a tombstone, the step that forgets it is the first change in format 6.
-    for has_tombstone in [false, true] {
-        let mut world = World::new(1, 0);
-        world.change(1, create_keyspace("shop", 1)).unwrap();
-        world.change(1, create_table("shop", "old", TableKind::Lww)).unwrap();
-        world.suite(has_tombstone.into());
-        assert!(!awaited(&world, "old"));
-        world = world.finalized(100);
-        world.run_for(Duration::from_secs(3));
-        world.change(1, create_table("shop", "new", TableKind::Lww)).unwrap();
-        assert_eq!([awaited(&world, "old"), awaited(&world, "new")], [true, false]);
-        for (mode, expected) in [(Mode::Strict, false), (Mode::Sloppy, false), (Mode::Strict, true)] {
-            let settings = KeyspaceSettings { rf: 1, mode, ..KeyspaceSettings::default() };
-            world.change(1, Change::AlterKeyspace { name: name("shop"), settings }).unwrap();
-            assert_eq!(awaited(&world, "new"), expected);
-        }
+    let mut world = World::new(1, 0).forgetting_at(100);
+    world.change(1, create_keyspace("shop", 1)).unwrap();
+    world.change(1, create_table("shop", "t", TableKind::Lww)).unwrap();
+    for (mode, expected) in [(Mode::Strict, false), (Mode::Sloppy, false), (Mode::Strict, true)] {
+        let settings = KeyspaceSettings { rf: 1, mode, ..KeyspaceSettings::default() };
+        world.change(1, Command::AlterKeyspace { name: name("shop"), settings }).unwrap();
+        assert_eq!(world.of(1).resolve("shop", "t").unwrap().awaiting_guests().is_all(), expected);
     }
 }
 
 #[test]
 fn a_member_with_a_full_disk_learns_every_round_also_after_a_restart() {
-    let mut world = World::new(1, 0).finalized(100);
+    let mut world = World::new(1, 0).forgetting_at(100);
     world.change(1, table("t")).unwrap();
     let disk = world.disks[&node_id(3)].0.clone();
     disk.set_space(Some(0));
     for epoch in 1..40 {
         let seal = Seal { sealed: Some(Horizon { epoch, date: Timestamp::MIN }), ..Seal::default() };
         let tables = world.of(1).tables().map(|table| table.id).collect();
-        world.change(1, Change::AdvanceSeals { tables, seal }).unwrap();
+        world.change(1, Command::advance_seals(tables, seal)).unwrap();
         assert_eq!(crate::open(&disk.crash(Survivors::None), None).unwrap(), *world.of(1), "round {epoch}");
         if epoch > 30 {
             world.restart(3, world.of(3));

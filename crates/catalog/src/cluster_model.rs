@@ -2,13 +2,13 @@
 //! one schema that contains every acknowledged change.
 
 use crate::{
-    CatalogError, Change, Changed, Effect, Event, Machine, OperationId, Peer, PeerMessage, StateFile, StepContext,
+    CatalogError, Changed, Command, Effect, Event, Machine, OperationId, Peer, PeerMessage, StateFile, StepContext,
     scripts::{changed, node_id, ring_of},
 };
 use kula_disk::SimDisk;
 use kula_placement::{KeyspaceSettings, Ring, RingFacts};
 use kula_ring::{RingChange, RingError};
-use kula_schema::{Schema, SchemaDigest, TableDefinition, TableKind, TableOptions, form};
+use kula_schema::{Schema, TableDefinition, TableKind, TableOptions};
 use kula_testkit::Random;
 use kula_types::{Mono, Name, NodeId, TableId, Timestamp};
 use kula_wire::verbs::catalog::{PullChanges, PulledChanges, SchemaStatus};
@@ -19,7 +19,6 @@ const MEMBERS: u8 = 3;
 /// A message to a node.
 enum Message {
     Tell { from: NodeId, status: SchemaStatus },
-    Pull { from: NodeId, digest: SchemaDigest },
     PullChanges { from: NodeId, pull: PullChanges },
     Deliver(Event),
 }
@@ -36,7 +35,7 @@ pub(crate) struct World {
     /// The nodes that reach no other.
     pub cut_off: Vec<NodeId>,
     pub disks: BTreeMap<NodeId, (SimDisk, StateFile)>,
-    /// Bytes of all patches and schemas in the answers of cluster format 6.
+    /// Bytes of all patches and schemas in the answers.
     pub sent_bytes: usize,
 }
 
@@ -44,14 +43,14 @@ pub fn name(text: &str) -> Name {
     text.parse().unwrap()
 }
 
-pub fn create_table(keyspace: &str, table: &str, kind: TableKind) -> Change {
+pub fn create_table(keyspace: &str, table: &str, kind: TableKind) -> Command {
     let definition = TableDefinition::simple(name(table), kind, TableOptions::default());
-    Change::CreateTable { keyspace: name(keyspace), definition }
+    Command::CreateTable { keyspace: name(keyspace), definition, masks: Vec::new() }
 }
 
-pub fn create_keyspace(keyspace: &str, rf: u32) -> Change {
+pub fn create_keyspace(keyspace: &str, rf: u32) -> Command {
     let settings = KeyspaceSettings { rf, ..KeyspaceSettings::default() };
-    Change::CreateKeyspace { name: name(keyspace), settings }
+    Command::CreateKeyspace { name: name(keyspace), settings }
 }
 
 impl World {
@@ -89,9 +88,9 @@ impl World {
         }
     }
 
-    pub fn ask(&mut self, id: u64, node: u8, created: i64, change: impl Into<crate::Command>) {
+    pub fn ask(&mut self, id: u64, node: u8, created: i64, change: Command) {
         let now = Timestamp::from_micros(created).unwrap();
-        self.step(node_id(node), Event::Request { id: OperationId(id), now, change: change.into() });
+        self.step(node_id(node), Event::Request { id: OperationId(id), now, change });
     }
 
     fn step(&mut self, at: NodeId, event: Event) {
@@ -123,15 +122,6 @@ impl World {
                         self.send(to, Message::Tell { from: at, status });
                     }
                 }
-                Effect::Send { to: from, message: PeerMessage::Pull { digest } } => {
-                    self.send(from, Message::Pull { from: at, digest });
-                    // Transport reports None at the deadline. If the answer came before, None changes nothing.
-                    self.post(
-                        at,
-                        crate::limits::REQUEST_TIMEOUT,
-                        Message::Deliver(Event::Pulled { from, schema: None }),
-                    );
-                }
                 Effect::Wake { after } => self.post(at, after, Message::Deliver(Event::Woken)),
                 Effect::Commit { change } => {
                     let outcome = self.commit(change);
@@ -158,9 +148,9 @@ impl World {
         !self.cut_off.contains(&one) && !self.cut_off.contains(&other)
     }
 
-    /// The cluster in format 6, with this threshold of tombstones.
-    pub fn finalized(self, threshold: usize) -> World {
-        self.in_format(6, threshold)
+    /// The cluster with this threshold of tombstones.
+    pub fn forgetting_at(self, threshold: usize) -> World {
+        self.in_format(kula_placement::form::FORMAT_OLDEST, threshold)
     }
 
     pub fn in_format(mut self, format: u8, threshold: usize) -> World {
@@ -190,13 +180,8 @@ impl World {
         match message {
             Message::Tell { from, status } => {
                 let answer = SchemaStatus { digest: mine.0, ring_version: self.ring.decree() };
-                self.send(from, Message::Deliver(Event::Status { from: at, status: answer, is_answer: true }));
-                self.step(at, Event::Status { from, status, is_answer: false });
-            }
-            Message::Pull { from, digest } => {
-                let schema = form::encode(self.machines[&at].schema()).unwrap();
-                let schema = (digest != mine).then(|| schema.into());
-                self.send(from, Message::Deliver(Event::Pulled { from: at, schema }));
+                self.send(from, Message::Deliver(Event::Status { from: at, status: answer }));
+                self.step(at, Event::Status { from, status });
             }
             Message::PullChanges { from, pull } => {
                 let answer = self.machines.get_mut(&at).unwrap().changes_for(&pull).unwrap();
@@ -243,10 +228,10 @@ impl World {
     }
 }
 
-/// Clusters that send whole schemas, and clusters that send patches and forget every tombstone.
+/// Clusters that keep their few tombstones, and clusters that forget every one.
 fn worlds(loss_percent: u64) -> impl Iterator<Item = (u64, World)> {
     let of = move |seed| World::new(seed, loss_percent);
-    (0..150).map(move |seed| (seed, if seed < 100 { of(seed) } else { of(seed).finalized(1) }))
+    (0..150).map(move |seed| (seed, if seed < 100 { of(seed) } else { of(seed).forgetting_at(1) }))
 }
 
 #[test]
@@ -310,7 +295,7 @@ fn over_a_network_that_loses_what_is_answered_is_everywhere() {
             let node = 1 + u8::try_from(world.random.below(MEMBERS.into())).unwrap();
             let table = format!("t{}", world.random.below(6));
             let change = match world.random.below(3) {
-                0 => Change::DropTable { keyspace: name("kv"), name: name(&table).into() },
+                0 => Command::DropTable { keyspace: name("kv"), name: name(&table).into() },
                 _ => create_table("kv", &table, TableKind::Causal),
             };
             world.ask(id, node, i64::try_from(id).unwrap(), change);

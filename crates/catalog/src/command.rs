@@ -4,8 +4,8 @@ use crate::Changed;
 use kula_lattice::Join;
 use kula_placement::{KeyspaceSettings, Ring};
 use kula_schema::{
-    ArchiveScope, ChangeError, Mask, RestoreSource, SEARCH_MODE, Schema, ShownName, TIMESTAMPS, Table, TableChange,
-    TableDefinition, TableOptions, TypeChange, ViewDefinition,
+    ArchiveScope, ChangeError, Mask, RestoreSource, Schema, ShownName, Table, TableChange, TableDefinition,
+    TableOptions, TypeChange, ViewDefinition,
 };
 use kula_types::{Name, NodeId, Seal, TableId, TableRanges, Timestamp};
 use kula_values::{Field, Identifier, Type};
@@ -76,7 +76,7 @@ pub enum Command {
         table: TableId,
         name: Name,
     },
-    /// Publishes a phase of a seal round. Before cluster format 6 only whole tables and `seal` count.
+    /// Publishes a phase of a seal round.
     AdvanceSeals {
         scope: Vec<TableRanges>,
         seal: Seal,
@@ -85,7 +85,7 @@ pub enum Command {
         /// Whether this is a fence for which some member has not given its word.
         lacks_words: bool,
     },
-    /// Has the next round of these tables, or every round, wait for the guests of all members. From cluster format 6 on.
+    /// Has the next round of these tables, or every round, wait for the guests of all members.
     AwaitGuests {
         tables: Vec<TableId>,
         is_for_good: bool,
@@ -100,11 +100,11 @@ pub enum Command {
         table: Arc<Table>,
         name: Name,
     },
-    /// Prepares `target` for the rows of `source`. Clusters before format 5 record no attempt.
+    /// Prepares `target` for the rows of `source`.
     BeginRestore {
         target: TableId,
         source: Arc<Table>,
-        attempt: Option<RestoreAttempt>,
+        attempt: RestoreAttempt,
         at: Timestamp,
     },
     /// Finishes the attempt that the schema `seen` has, and no later one.
@@ -184,7 +184,6 @@ impl Command {
 
     /// The delta that makes the change in `schema`, and the result. The settings of keyspaces are the ring's part.
     pub fn delta(&self, schema: &Schema, ring: &Ring, now: Timestamp) -> Result<(Schema, Changed), ChangeError> {
-        self.check_format(ring)?;
         let current = |table: &TableId| schema.current(*table).ok_or_else(|| gone("the view's table"));
         let change_view = |table, name, options| match current(table)? {
             table if table.views().any(|(known, _)| known == name) => Ok(schema.change_view(table, name, options)),
@@ -207,16 +206,16 @@ impl Command {
             Command::AlterTable { keyspace, name, change, masks } => {
                 let recorded = |columns: &[Identifier], at| schema.drop_columns(keyspace, name, columns.to_vec(), at);
                 let altered = match change {
-                    TableChange::Truncate { .. } if ring.has_epochs() => schema.truncate_table(keyspace, name, now),
-                    TableChange::DropColumns(columns) if ring.has_epochs() => recorded(columns, now),
-                    TableChange::DropColumnsAt(columns, at) if ring.has_epochs() => recorded(columns, *at),
+                    TableChange::Truncate { .. } => schema.truncate_table(keyspace, name, now),
+                    TableChange::DropColumns(columns) => recorded(columns, now),
+                    TableChange::DropColumnsAt(columns, at) => recorded(columns, *at),
                     change => schema.alter_table(keyspace, name, change, now),
                 };
                 let (altered, before) = (altered?, schema.resolve(keyspace.as_str(), name.as_str()));
                 // Writes at `ANY` are not noted while a grace covers them.
                 let loses_grace = before.is_ok_and(|it| it.outlasts_late_guests()) && !altered.1.outlasts_late_guests();
                 let (id, (mut delta, changed)) = (altered.1.id, masked(altered, masks)?);
-                if loses_grace && ring.forgets_history() {
+                if loses_grace {
                     delta.join(schema.await_guests(|table| table.id == id));
                 }
                 (delta, changed)
@@ -228,6 +227,9 @@ impl Command {
             }
             Command::AlterType { keyspace, name, change } => {
                 (schema.alter_type(keyspace, name, change, now)?, Changed::Altered)
+            }
+            Command::AddField { .. } if !ring.orders_schema_changes() => {
+                return Err(ChangeError::FeatureNotFinalized { feature: "fields without a claim" });
             }
             Command::AddField { keyspace, name, field } => {
                 let change = TypeChange::Add(schema.claim_field(keyspace, name, field.clone())?);
@@ -244,18 +246,12 @@ impl Command {
                 (schema.await_guests_for_good(tables.clone()), Changed::Seals)
             }
             Command::AwaitGuests { tables, .. } => (schema.await_guests(|it| tables.contains(&it.id)), Changed::Seals),
-            Command::AdvanceSeals { scope, seal, remembers, lacks_words } if ring.forgets_history() => {
+            Command::AdvanceSeals { scope, seal, remembers, lacks_words } => {
                 let delta = match *lacks_words {
                     true => schema.fence_without_words(scope, *seal),
                     false => schema.advance_ranges(scope, *seal, *remembers, now),
                 };
                 (delta, Changed::Seals)
-            }
-            Command::AdvanceSeals { scope, seal, .. } if ring.has_epochs() => {
-                (schema.advance_seals_at(&tables_of(scope), *seal, now), Changed::Seals)
-            }
-            Command::AdvanceSeals { scope, seal, .. } => {
-                (schema.advance_seals(&tables_of(scope), *seal), Changed::Seals)
             }
             Command::SetArchive { scope, at } => (schema.change_archive(scope.clone(), *at), Changed::Altered),
             Command::RecreateTable { earlier, table, name } => {
@@ -266,9 +262,8 @@ impl Command {
             }
             Command::BeginRestore { target, source, attempt, at } => {
                 let mut delta = schema.unseal_for_restore(*target, source, *at);
-                if let Some(RestoreAttempt { source, sources, absent, epoch }) = attempt {
-                    delta.join(schema.begin_restore_in(*epoch, *target, *source, sources.as_deref(), absent, *at));
-                }
+                let RestoreAttempt { source, sources, absent, epoch } = attempt;
+                delta.join(schema.begin_restore_in(*epoch, *target, *source, sources.as_deref(), absent, *at));
                 (delta, Changed::Restored)
             }
             Command::FinishRestore { seen, target, source } => {
@@ -369,59 +364,6 @@ impl Command {
                 | Command::AlterView { .. }
         )
     }
-
-    /// Refuses a definition that members of the cluster's format could not read.
-    fn check_format(&self, ring: &Ring) -> Result<(), ChangeError> {
-        let feature = match self {
-            Command::CreateTable { definition: TableDefinition { options, .. }, .. }
-            | Command::AlterTable { change: TableChange::Options(options), .. }
-                if options.has(&TIMESTAMPS) && !ring.has_epochs() =>
-            {
-                return Err(ChangeError::NotFinalized { option: TIMESTAMPS.name });
-            }
-            Command::CreateTable { definition: TableDefinition { options, .. }, .. }
-            | Command::AlterTable { change: TableChange::Options(options), .. }
-                if options.audit().is_some() && !ring.forgets_history() =>
-            {
-                "audits of tables"
-            }
-            Command::CreateTable { definition: TableDefinition { name, .. }, .. }
-            | Command::CreateView { name, .. }
-            | Command::RecreateTable { name, .. }
-                if name.is_long() && !ring.forgets_history() =>
-            {
-                "names of more than 48 characters"
-            }
-            Command::CreateTable { masks, .. } | Command::AlterTable { masks, .. }
-                if !masks.is_empty() && !ring.has_views_and_masks() =>
-            {
-                "masks of columns"
-            }
-            Command::AlterTable { change: TableChange::CreateIndex(..), .. } if !ring.has_epochs() => "indexes",
-            Command::AlterTable { change: TableChange::CreateIndex(_, index), .. }
-                if index.options.contains_key(SEARCH_MODE) && !ring.has_search_modes() =>
-            {
-                "search modes of indexes"
-            }
-            Command::AlterType { .. } if !ring.has_epochs() => "changes of user types",
-            Command::AddField { .. } if !ring.orders_schema_changes() => "fields without a claim",
-            Command::CreateView { .. } if !ring.has_views_and_masks() => "materialized views",
-            Command::AdvanceSeals { scope, .. }
-                if !ring.forgets_history() && scope.iter().any(|it| !it.tokens.is_all()) =>
-            {
-                "seals of single ranges"
-            }
-            Command::AwaitGuests { .. } if !ring.forgets_history() => "seals that wait for guests",
-            Command::SetArchive { .. } if !ring.logs_changes() => "archives",
-            Command::BeginRestore { attempt: Some(_), .. } if !ring.records_restores() => "records of restores",
-            _ => return Ok(()),
-        };
-        Err(ChangeError::FeatureNotFinalized { feature })
-    }
-}
-
-fn tables_of(scope: &[TableRanges]) -> Vec<TableId> {
-    scope.iter().flat_map(|group| &group.tables).copied().collect()
 }
 
 /// Adds masks to the delta of a table.
@@ -450,22 +392,10 @@ mod tests {
     const HORIZON: Option<Horizon> = Some(Horizon { epoch: 3, date: Timestamp::MIN });
 
     #[test]
-    fn a_long_name_waits_for_the_format_whose_members_can_read_it() {
-        let create = |format, length| {
-            let ring = Ring::new(RingFacts { format, ..crate::scripts::ring_of(1).facts().clone() }).unwrap();
-            let name = "t".repeat(length).parse().unwrap();
-            let definition = TableDefinition::simple(name, kula_schema::TableKind::Lww, TableOptions::default());
-            let command = Command::CreateTable { keyspace: "kv".parse().unwrap(), definition, masks: Vec::new() };
-            command.delta(&Schema::first(), &ring, Timestamp::MIN).is_ok()
-        };
-        assert_eq!([create(5, 48), create(5, 49), create(6, 222)], [true, false, true]);
-    }
-
-    #[test]
     fn a_claim_whose_position_a_field_has_taken_after_finalizing_is_refused() {
         let ring = Ring::new(RingFacts { format: 8, ..crate::scripts::ring_of(1).facts().clone() }).unwrap();
         let (mut schema, keyspace, name) = (Schema::first(), "kv".parse().unwrap(), "u".parse().unwrap());
-        let field = |name: &str| Field { name: name.parse().unwrap(), ty: Type::TEXT };
+        let field = |name: &str| Field::new(name.parse().unwrap(), Type::TEXT);
         schema.join(schema.create_type(&keyspace, &name, vec![field("a")], Timestamp::MIN).unwrap().0);
         let change = TypeChange::Add(schema.claim_field(&keyspace, &name, field("b")).unwrap());
         let claimed = Command::AlterType { keyspace: keyspace.clone(), name: name.clone(), change };
@@ -478,8 +408,8 @@ mod tests {
     }
 
     /// The first table after a phase was published for these groups of its tokens.
-    fn advanced(format: u8, groups: &[TokenSpan], seal: Seal, lacks_words: bool) -> Result<Arc<Table>, ChangeError> {
-        let ring = Ring::new(RingFacts { format, ..crate::scripts::ring_of(1).facts().clone() }).unwrap();
+    fn advanced(groups: &[TokenSpan], seal: Seal, lacks_words: bool) -> Result<Arc<Table>, ChangeError> {
+        let ring = crate::scripts::ring_of(1);
         let mut schema = Schema::first();
         let table = schema.resolve("kv", "default").unwrap().id;
         let scope = groups.iter().map(|span| TableRanges { tables: vec![table], tokens: (*span).into() }).collect();
@@ -489,22 +419,10 @@ mod tests {
     }
 
     #[test]
-    fn before_format_6_a_phase_is_published_for_whole_tables_only() {
-        let fence = Seal { fenced: HORIZON, ..Seal::default() };
-        for format in 3..=5 {
-            for groups in [&[UPPER][..], &[TokenSpan::ALL, UPPER]] {
-                assert!(matches!(advanced(format, groups, fence, false), Err(ChangeError::FeatureNotFinalized { .. })));
-            }
-            let table = advanced(format, &[TokenSpan::ALL], fence, true).unwrap();
-            assert_eq!((table.seal.fenced, table.unheard_at(Token(0))), (HORIZON, 3..3));
-        }
-    }
-
-    #[test]
     fn only_a_fence_that_lacks_words_is_marked_and_it_stays_within_its_scope() {
         for (fenced, lacks_words, unheard) in [(HORIZON, true, 3), (HORIZON, false, 0), (None, true, 0)] {
             let seal = Seal { opened: HORIZON, fenced, ..Seal::default() };
-            let table = advanced(6, &[UPPER], seal, lacks_words).unwrap();
+            let table = advanced(&[UPPER], seal, lacks_words).unwrap();
             assert_eq!([-1, 0].map(|token| table.unheard_at(Token(token)).len()), [0, unheard]);
             assert_eq!([-1, 0].map(|token| table.seal_at(Token(token))), [Seal::default(), seal]);
         }

@@ -141,7 +141,6 @@ impl From<ChangeError> for CatalogError {
             | ChangeError::UnknownType { .. }
             | ChangeError::TypeInUse { .. }
             | ChangeError::NativeType { .. }
-            | ChangeError::NotFinalized { .. }
             | ChangeError::FeatureNotFinalized { .. }
             | ChangeError::Impossible { .. }
             | ChangeError::Type(_) => CatalogError::Refused(error),

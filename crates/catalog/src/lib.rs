@@ -26,10 +26,6 @@ mod peer_messages;
 mod scripts;
 mod state;
 
-pub use actor::released::{
-    AdvanceSeals, AlterKeyspace, AlterTable, AlterType, Change, CreateKeyspace, CreateTable, CreateType, DropKeyspace,
-    DropTable, DropType, Restore,
-};
 pub use actor::{CatalogActor, Spawn, live, spawn};
 pub use command::{Command, NewMask, RestoreAttempt};
 pub use error::CatalogError;

@@ -1,6 +1,5 @@
 //! Bounds of the catalogue actor, each with its reason.
 
-use kula_wire::limits::BODY_BYTES_MAX;
 use std::time::Duration;
 
 /// Operations that may wait while one is running. Further ones get `CatalogError::Overloaded`.
@@ -22,16 +21,11 @@ pub const TICK: Duration = Duration::from_secs(1);
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// Schemas that are pulled at once. The next tick pulls further ones.
 pub const PULLS_MAX: usize = 4;
-/// Encoded size of a schema before cluster format 6, which must fit one frame.
-pub const SCHEMA_BYTES_MAX: usize = BODY_BYTES_MAX - (1 << 10);
-/// Encoded size up to which tables can be created before cluster format 6. Half of the maximum, so that two nodes can
-/// create tables at the same time and still join their schemas.
-pub const CREATED_BYTES_MAX: usize = SCHEMA_BYTES_MAX / 2;
 /// Time that the creation of a keyspace waits if the ring already has other settings under its name. Either they are
 /// left over from a dropped keyspace, or another node is creating the keyspace right now and has done only the first of
 /// its two steps. The steps are several disk syncs apart.
 pub const SETTLE: Duration = Duration::from_secs(1);
-/// `Schema::bytes` up to which definitions can be added from cluster format 6 on: 4 KiB for each of the most tables.
+/// `Schema::bytes` up to which definitions can be added: 4 KiB for each of the most tables.
 pub const DEFINED_BYTES_MAX: usize = 64 << 20;
 /// The same for a join, because two nodes may have added definitions at the same time.
 pub const JOINED_BYTES_MAX: usize = 72 << 20;
@@ -53,11 +47,6 @@ pub const LONG_ANSWER_KEPT: Duration = Duration::from_secs(5);
 pub const PULL_ELSEWHERE: Duration = Duration::from_millis(500);
 /// Time for which a peer's schema may differ, with neither changing, before it is pulled whole.
 pub const APART_MAX: Duration = Duration::from_secs(30);
-
-/// The size up to which definitions can be added in a cluster with this ring.
-pub fn defined_bytes_max(ring: &kula_placement::Ring) -> usize {
-    if ring.forgets_history() { DEFINED_BYTES_MAX } else { CREATED_BYTES_MAX }
-}
 
 /// The largest encoded schema that a full disk must still take: this one, with the seals of its tables and with the borders
 /// of the ranges that the node then holds. The steps are coarse, so that few changes resize the reserve.

@@ -42,14 +42,14 @@ fn add_field(field: &str, ty: Type) -> Command {
     Command::AddField {
         keyspace: name("kv"),
         name: "u".parse().unwrap(),
-        field: Field { name: field.parse().unwrap(), ty },
+        field: Field::new(field.parse().unwrap(), ty),
     }
 }
 
 /// A cluster with the table `t` and the type `u`.
 fn world(seed: u64, format: u8) -> World {
     let mut world = World::new(seed, 0).in_format(format, 1);
-    let fields = vec![Field { name: "a".parse().unwrap(), ty: Type::TEXT }];
+    let fields = vec![Field::new("a".parse().unwrap(), Type::TEXT)];
     world.ask(101, 1, 1, table("t", Type::TEXT, Type::TEXT));
     world.ask(102, 1, 2, Command::CreateType { keyspace: name("kv"), name: "u".parse().unwrap(), fields });
     world.run_for(3 * SECOND);
@@ -67,7 +67,7 @@ fn conflicts(schema: &Schema) -> Vec<[Command; 2]> {
     let index = |name: &str| alter(TableChange::CreateIndex(name.parse().unwrap(), definition.clone()));
     vec![
         [table("n", Type::TEXT, Type::TEXT), table("n", Type::TEXT, Type::BLOB)],
-        [create_keyspace("shop", 1).into(), create_keyspace("shop", 3).into()],
+        [create_keyspace("shop", 1), create_keyspace("shop", 3)],
         [add(Type::TEXT), add(Type::BLOB)],
         [drop_type(), table("n", Type::TEXT, user())],
         [drop_type(), add(user())],
@@ -152,7 +152,7 @@ fn many_statements_at_once_all_succeed_in_few_decrees_while_eras_turn() {
         for id in 0..60u8 {
             let command = match id % 4 {
                 0 => add_field(&format!("f{id}"), Type::TEXT),
-                _ => create_table("kv", &format!("t{id}"), TableKind::Lww).into(),
+                _ => create_table("kv", &format!("t{id}"), TableKind::Lww),
             };
             world.ask(id.into(), 1 + id % 3, 10 + i64::from(id), command);
             let pause = world.random.below(8) as u64;
@@ -172,12 +172,8 @@ fn a_forced_statement_merges_without_a_majority_and_each_kind_has_its_own_force(
         let mut world = world(0, 8);
         world.cut_off = vec![node_id(3)];
         world.machines.get_mut(&node_id(3)).unwrap().set_forced(Forced { removals, changes });
-        let commands = [
-            drop_table(),
-            table("n", Type::TEXT, Type::TEXT),
-            add_field("b", Type::TEXT),
-            create_keyspace("shop", 1).into(),
-        ];
+        let commands =
+            [drop_table(), table("n", Type::TEXT, Type::TEXT), add_field("b", Type::TEXT), create_keyspace("shop", 1)];
         (0u8..).zip(commands).for_each(|(id, command)| world.ask(id.into(), 3, 10 + i64::from(id), command));
         world.run_for(3 * SECOND);
         assert_eq!(Vec::from_iter(world.answers.values().map(Result::is_ok)), [removals, changes, false, false]);

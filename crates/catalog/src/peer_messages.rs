@@ -2,17 +2,15 @@
 //! the events that gossip and the ring bring.
 
 use crate::{CatalogError, Event, Machine, PeerMessage, Pull, limits};
-use bytes::Bytes;
 use kula_actor::Lost;
 use kula_gossip::{FactKey, GossipEvent};
 use kula_placement::Ring;
 use kula_ring::RingError;
-use kula_schema::form;
 use kula_transport::{EncodedMessage, Inbound, UnknownVerb};
 use kula_types::NodeId;
 use kula_wire::{
     Verb,
-    verbs::catalog::{PullChanges, PullSchema, PulledSchema, SchemaStatus},
+    verbs::catalog::{PullChanges, SchemaStatus},
 };
 use std::sync::Arc;
 
@@ -35,14 +33,7 @@ impl Machine {
             SchemaStatus::CODE => {
                 let Ok(status) = inbound.read::<SchemaStatus>() else { return Ok(None) };
                 inbound.reply_of::<SchemaStatus>().send(SchemaStatus { digest: self.digest().0, ring_version });
-                Ok(Some(Event::Status { from, status, is_answer: false }))
-            }
-            PullSchema::CODE => {
-                if let Ok(PullSchema { digest }) = inbound.read::<PullSchema>() {
-                    let answer = self.pulled_by(digest).map_err(Unanswered::Schema)?;
-                    inbound.reply_of::<PullSchema>().send(answer);
-                }
-                Ok(None)
+                Ok(Some(Event::Status { from, status }))
             }
             PullChanges::CODE => {
                 if let Ok(pull) = inbound.read::<PullChanges>() {
@@ -54,19 +45,6 @@ impl Machine {
             verb => Err(UnknownVerb(verb).into()),
         }
     }
-
-    fn pulled_by(&self, digest: u128) -> Result<PulledSchema, CatalogError> {
-        if digest == self.digest().0 {
-            return Ok(PulledSchema::Same);
-        }
-        // A larger schema has cluster format 6, and the peer asks for its pages once it has that ring.
-        match form::encode(self.schema())? {
-            bytes if bytes.len() <= limits::SCHEMA_BYTES_MAX => Ok(PulledSchema::Schema(Bytes::from(bytes).into())),
-            _ => {
-                Err(CatalogError::Limit { what: "bytes of definitions in one message", max: limits::SCHEMA_BYTES_MAX })
-            }
-        }
-    }
 }
 
 impl PeerMessage {
@@ -74,20 +52,11 @@ impl PeerMessage {
         let within = limits::REQUEST_TIMEOUT;
         match self {
             PeerMessage::Status(status) => EncodedMessage::request(to, &status, within, move |answer| {
-                Some(Event::Status { from: to, status: answer.ok()?, is_answer: true })
+                Some(Event::Status { from: to, status: answer.ok()? })
             }),
             PeerMessage::PullChanges(pull) => EncodedMessage::request(to, &pull, within, move |answer| {
                 Some(Event::PulledChanges { from: to, answer: answer.ok() })
             }),
-            PeerMessage::Pull { digest } => {
-                EncodedMessage::request(to, &PullSchema { digest: digest.0 }, within, move |answer| {
-                    let schema = match answer {
-                        Ok(PulledSchema::Schema(schema)) => Some(schema.0),
-                        Ok(PulledSchema::Same) | Err(_) => None,
-                    };
-                    Some(Event::Pulled { from: to, schema })
-                })
-            }
         }
     }
 }

@@ -9,8 +9,7 @@
 //! tables.
 
 use crate::{
-    CatalogError, Change, Changed, Command, Effect, Event, Machine, NewMask, OperationId, Peer, PeerMessage,
-    StepContext,
+    CatalogError, Changed, Command, Effect, Event, Machine, NewMask, OperationId, Peer, PeerMessage, StepContext,
 };
 use kula_disk::{DiskError, Operation};
 use kula_gossip::FactKey;
@@ -23,7 +22,7 @@ use kula_schema::{
 };
 use kula_types::{ClusterId, Mono, NodeId, TableSettings, Timestamp};
 use kula_values::{Field, Type};
-use kula_wire::verbs::catalog::SchemaStatus;
+use kula_wire::verbs::catalog::{ChangesPlace, PulledChanges, SchemaStatus};
 use std::{collections::BTreeMap, fmt::Write, sync::Arc};
 
 pub(crate) fn node_id(number: u8) -> NodeId {
@@ -65,51 +64,58 @@ fn options(words: &[&str]) -> TableOptions {
     TableOptions::parse(words.iter().map(|word| word.split_once('=').unwrap())).unwrap()
 }
 
-fn change(words: &[&str]) -> Change {
+fn change(words: &[&str]) -> Command {
     let table = |word: &str| {
         let (keyspace, name) = word.split_once('.').unwrap();
         (keyspace.parse().unwrap(), name.parse().unwrap())
     };
     match words {
-        ["create", name, rest @ ..] => Change::CreateKeyspace { name: name.parse().unwrap(), settings: settings(rest) },
-        ["alter", name, rest @ ..] => Change::AlterKeyspace { name: name.parse().unwrap(), settings: settings(rest) },
-        ["drop", name] => Change::DropKeyspace { name: name.parse().unwrap() },
+        ["create", name, rest @ ..] => {
+            Command::CreateKeyspace { name: name.parse().unwrap(), settings: settings(rest) }
+        }
+        ["alter", name, rest @ ..] => Command::AlterKeyspace { name: name.parse().unwrap(), settings: settings(rest) },
+        ["drop", name] => Command::DropKeyspace { name: name.parse().unwrap() },
         ["table", word, kind, rest @ ..] => {
             let (keyspace, name) = table(word);
             let definition = TableDefinition::simple(name, kind.parse().unwrap(), options(rest));
-            Change::CreateTable { keyspace, definition }
+            Command::CreateTable { keyspace, definition, masks: Vec::new() }
         }
         ["alter-table", word, rest @ ..] => {
             let (keyspace, name) = table(word);
-            Change::AlterTable { keyspace, name, change: TableChange::Options(options(rest)) }
+            Command::AlterTable { keyspace, name, change: TableChange::Options(options(rest)), masks: Vec::new() }
         }
         ["drop-table", word] => {
             let (keyspace, name) = table(word);
-            Change::DropTable { keyspace, name: name.into() }
+            Command::DropTable { keyspace, name: name.into() }
         }
         ["add-column", word, column, ty] => {
             let (keyspace, name) = table(word);
             let column = NewColumn { name: column.parse().unwrap(), ty: Type::parse_plain(ty).unwrap() };
             let change = TableChange::AddColumns(vec![(column, ColumnKind::Regular)]);
-            Change::AlterTable { keyspace, name, change }
+            Command::AlterTable { keyspace, name, change, masks: Vec::new() }
         }
         ["drop-column", word, column] => {
             let (keyspace, name) = table(word);
-            Change::AlterTable { keyspace, name, change: TableChange::DropColumns(vec![column.parse().unwrap()]) }
+            Command::AlterTable {
+                keyspace,
+                name,
+                change: TableChange::DropColumns(vec![column.parse().unwrap()]),
+                masks: Vec::new(),
+            }
         }
         ["truncate", word] => {
             let (keyspace, name) = table(word);
-            Change::AlterTable { keyspace, name, change: TableChange::Truncate { newest: None } }
+            Command::AlterTable { keyspace, name, change: TableChange::Truncate { newest: None }, masks: Vec::new() }
         }
         ["type", word, fields @ ..] => {
             let (keyspace, name) = word.split_once('.').unwrap();
-            let field = |field: &&str| Field { name: field.parse().unwrap(), ty: Type::TEXT };
+            let field = |field: &&str| Field::new(field.parse().unwrap(), Type::TEXT);
             let fields = fields.iter().map(field).collect();
-            Change::CreateType { keyspace: keyspace.parse().unwrap(), name: name.parse().unwrap(), fields }
+            Command::CreateType { keyspace: keyspace.parse().unwrap(), name: name.parse().unwrap(), fields }
         }
         ["drop-type", word] => {
             let (keyspace, name) = word.split_once('.').unwrap();
-            Change::DropType { keyspace: keyspace.parse().unwrap(), name: name.parse().unwrap() }
+            Command::DropType { keyspace: keyspace.parse().unwrap(), name: name.parse().unwrap() }
         }
         _ => panic!("no such change: {words:?}"),
     }
@@ -131,7 +137,7 @@ fn command(schema: &Schema, words: &[&str]) -> Command {
             let change = TableChange::Options(options(&[]));
             Command::AlterTable { keyspace: "kv".parse().unwrap(), name: table.parse().unwrap(), change, masks }
         }
-        _ => change(words).into(),
+        _ => change(words),
     }
 }
 
@@ -202,9 +208,6 @@ fn effect_line(effect: &Effect) -> String {
         Effect::Send { to, message: PeerMessage::Status(status) } => {
             format!("{} <- mine is {}, ring {}", name(to), shown_digest(status.digest), status.ring_version)
         }
-        Effect::Send { to, message: PeerMessage::Pull { digest } } => {
-            format!("{} <- pull unless {}", name(to), shown_digest(digest.0))
-        }
         Effect::Send { to, message: PeerMessage::PullChanges(_) } => format!("{} <- pull changes", name(to)),
         Effect::PullRing { from } => format!("pull the ring of {}", name(from)),
         Effect::Wake { after } => format!("wake after {} ms", after.as_millis()),
@@ -252,9 +255,9 @@ fn run(script: &str, mut ring: Ring) -> String {
         let now = Timestamp::from_micros(now).unwrap();
         let digest = |what: &str| if what == "same" { machine.digest().0 } else { 1 };
         let version = || words.last().and_then(|word| word.strip_prefix("ring=")).map(|word| word.parse().unwrap());
-        let told = |from: &str, what: &str, is_answer| {
+        let told = |from: &str, what: &str| {
             let status = SchemaStatus { digest: digest(what), ring_version: version().unwrap_or(ring.version) };
-            Event::Status { from: id(from), status, is_answer }
+            Event::Status { from: id(from), status }
         };
         let event = match words[..] {
             [] | ["#", ..] => continue,
@@ -269,10 +272,6 @@ fn run(script: &str, mut ring: Ring) -> String {
             }
             ["announces", who, what] => {
                 live.get_mut(&id(who)).unwrap().digest = Some(SchemaDigest(digest(what)));
-                continue;
-            }
-            ["format", format] => {
-                ring = Ring::new(RingFacts { format: format.parse().unwrap(), ..ring.facts().clone() }).unwrap();
                 continue;
             }
             ["ask", id, ..] => Event::Request {
@@ -297,14 +296,15 @@ fn run(script: &str, mut ring: Ring) -> String {
             ["stored", "broken"] => Event::Stored { outcome: Err(CatalogError::Disk(broken())) },
             ["tick"] => Event::Tick,
             ["woken"] => Event::Woken,
-            ["told", from, what, ..] => told(from, what, false),
-            ["answered", from, what, ..] => told(from, what, true),
+            ["told" | "answered", from, what, ..] => told(from, what),
             ["differs", from] => Event::Differs { from: id(from) },
-            ["pulled", from, "nothing"] => Event::Pulled { from: id(from), schema: None },
-            ["pulled", from, "junk"] => Event::Pulled { from: id(from), schema: Some("junk".into()) },
+            ["pulled", from, "nothing"] => Event::PulledChanges { from: id(from), answer: None },
             ["pulled", from, ref tables @ ..] => {
-                let schema = form::encode(&schema_with(tables)).unwrap();
-                Event::Pulled { from: id(from), schema: Some(schema.into()) }
+                let schema = schema_with(if tables == ["junk"] { &[] } else { tables });
+                let bytes = if tables == ["junk"] { b"junk".to_vec() } else { form::encode(&schema).unwrap() };
+                let place = ChangesPlace { digest: schema.digest().0, since: None, offset: 0 };
+                let page = PulledChanges::Page { place, bytes: bytes::Bytes::from(bytes).into(), is_last: true };
+                Event::PulledChanges { from: id(from), answer: Some(page) }
             }
             _ => panic!("no such line: {line}"),
         };

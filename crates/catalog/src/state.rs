@@ -57,7 +57,7 @@ pub fn store_in(disk: &dyn Disk, folder: &str, schema: &Schema) -> Result<(), Ca
     Ok(atomic::write_atomic(disk, &format!("{folder}/{FILE}"), FORMAT, &form::encode(schema)?)?)
 }
 
-/// The writer of a running node's schema. From cluster format 6 on it appends patches.
+/// The writer of a running node's schema. It appends patches.
 pub struct StateFile {
     journal: Journal,
     /// `Schema::bytes` at the last checkpoint.

@@ -140,11 +140,10 @@ impl Changes {
         let ChangeOptions { cursor, has_snapshot, shows_writes, tokens, is_local, is_once, skips_unreadable } =
             &self.options;
         let (Table { keyspace, table, .. }, form) = (&self.table, if *shows_writes { "writes" } else { "rows" });
-        let mut path =
-            format!("/changes/{keyspace}/{table}?form={form}&snapshot={has_snapshot}&local={is_local}&once={is_once}");
+        let mut path = format!(
+            "/changes/{keyspace}/{table}?form={form}&snapshot={has_snapshot}&local={is_local}&once={is_once}&skip-unreadable={skips_unreadable}"
+        );
         path.extend(tokens.iter().map(|tokens| format!("&first-token={}&last-token={}", tokens.start(), tokens.end())));
-        // Nodes of release 0.3.0 refuse this parameter.
-        path.extend(skips_unreadable.then_some("&skip-unreadable=true"));
         let cursor = cursor.iter().map(|cursor| ("cursor", cursor));
         form_urlencoded::Serializer::for_suffix(path, 0).extend_pairs(cursor).finish()
     }

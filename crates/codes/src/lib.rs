@@ -195,6 +195,7 @@ codes! {
     MASTER_KEY_UNREADABLE = "K0631", None, "master-key-unreadable", "The master key cannot be read";
     ENCRYPTION_REFUSED = "K0632", None, "encryption-refused", "The node cannot be encrypted in this way";
     SHARD_WENT_BACK = "K0633", None, "shard-went-back", "A shard is older than its node";
+    DIRECTORY_TOO_OLD = "K0634", None, "directory-too-old", "The data directory is of a cluster before 0.5.0";
     HOST_UNKNOWN = "K0640", None, "host-unknown", "A host name cannot be resolved";
     SEED_FOREIGN = "K0641", None, "seed-foreign", "A seed does not answer as a node";
     CLOCK_WENT_BACK = "K0642", None, "clock-went-back", "The clock is behind the last run";

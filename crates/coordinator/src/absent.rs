@@ -12,7 +12,7 @@ use crate::{
 use kula_actor::Reply;
 use kula_clock::Random;
 use kula_lattice::{Context, Join, Mutation, OpId, Partition, Slice};
-use kula_placement::{ReadRepair, Ring, RingFacts};
+use kula_placement::{ReadRepair, Ring};
 use kula_replica::{
     ReplicaBatch, ReplicaError, ReplicaOp, ReplicaRead, ReplicaRequest, Response, SchemaState, machine as replica,
 };
@@ -228,10 +228,6 @@ fn a_read(seed: u64) {
     let (form, read_repair) = (choice.below(5), *choice.pick(&[ReadRepair::Off, ReadRepair::Blocking]));
     let name = if form < 3 { *choice.pick(&["lww", "default"]) } else { "lww" };
     let (mut world, context) = World::new(seed, name, read_repair);
-    if choice.percent(20) {
-        // The coordinator has missed the end of the upgrade too.
-        world.coordinator.ring = Ring::new(RingFacts { format: 5, ..world.ring.facts().clone() }).unwrap();
-    }
     let slices = vec![Slice::all()];
     let rows = RowSelection { slices, is_reverse: false, from: None, rows_max: 9, bytes_max: 999, has_statics: false };
     let (_, effects) = match form {

@@ -24,7 +24,7 @@ pub struct Announcement(Held);
 /// Whether a write at `ANY` to this table must be announced.
 pub fn is_unannounced(ring: &Ring, table: &Table) -> bool {
     let has_guests = ring.settings(&table.keyspace).is_some_and(|it| it.mode == Mode::Strict && it.hinted_handoff);
-    has_guests && ring.forgets_history() && !table.outlasts_late_guests() && !table.awaits_guests_for_good()
+    has_guests && !table.outlasts_late_guests() && !table.awaits_guests_for_good()
 }
 
 impl Announcements {

@@ -46,8 +46,6 @@ pub enum CoordinatorError {
     /// Writes at the level `any` may have their only copy where reads do not look.
     #[error("nothing can be read at the level any")]
     ReadAtAny,
-    #[error("conditional writes and serial reads need cluster format 4; run `kula upgrade finalize`")]
-    NotFinalized,
 
     // The request cannot be served now; nothing was sent.
     #[error("{alive} of {need} replicas needed can be reached")]
@@ -139,7 +137,6 @@ impl CoordinatorError {
             | CoordinatorError::LevelNotAllowed { .. }
             | CoordinatorError::IdempotencyKeyNotKept { .. }
             | CoordinatorError::ReadAtAny
-            | CoordinatorError::NotFinalized
             | CoordinatorError::Unavailable { .. }
             | CoordinatorError::ClockLease
             | CoordinatorError::Stopping => Applied::No,

@@ -102,6 +102,7 @@ pub(crate) fn ring_of(version: u64, nodes: usize, settings: KeyspaceSettings) ->
         transfer: None,
         owned_since: Vec::new(),
         format: kula_placement::form::FORMAT_NEWEST,
+        is_converted: false,
     })
     .unwrap()
 }

@@ -38,7 +38,6 @@ mod pauses;
 mod peers;
 mod plan;
 mod read;
-mod released;
 mod remote;
 mod replicate;
 mod report;
@@ -77,7 +76,6 @@ pub use messages::{
 pub use metrics::RequestCounts;
 pub use peers::{NoPeers, PeerSender};
 pub use plan::Monotonic;
-pub use released::{Read, ReadRows, Scan, ScanRows, SearchRows, TombstoneCount, Write};
 pub use remote::{RemoteReplicas, reaches, suspect_of};
 pub use report::{ReplicaOutcome, ReplicaReport};
 pub use row_change::{CellChange, RowAction, RowChange};

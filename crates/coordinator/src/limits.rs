@@ -28,8 +28,6 @@ pub const STRAGGLERS_BYTES_MAX: usize = 32 << 20;
 /// New dates that one write may get: one for each owner that holds something later, and as many again in case that
 /// tables are flushed meanwhile.
 pub const REDATED_MAX: u32 = 8;
-#[deprecated = "a driver's timestamp is never raised"]
-pub const RAISED_LEAST_MAX: u32 = REDATED_MAX / 2;
 /// Intervals of sealed epochs that a write's context may have. Beyond that the write reads its key and replaces them by one.
 pub const SEALED_INTERVALS_MAX: usize = 4;
 /// Wait before a hint is sent again to a hand-off that was busy.
@@ -120,8 +118,6 @@ pub(crate) const SCAN_PROBE_ROW_BYTES: usize = 8 << 10;
 pub(crate) const SCAN_REQUEST_BYTES: usize = 2 << 10;
 /// Pairs of a replication and a level whose layout a coordinator keeps, at up to about 150 bytes for each run.
 pub(crate) const SCAN_LAYOUTS_MAX: usize = 16;
-#[deprecated = "a run has any number of ring partitions"]
-pub const SCAN_RUN_PARTITIONS_MAX: usize = 256;
 /// Wait for an owner's page of a scan before another owner is asked as well. Pages take longer than reads, so the
 /// latencies of reads say nothing about them.
 pub const SCAN_HEDGE_AFTER: Duration = Duration::from_millis(200);
@@ -135,8 +131,6 @@ pub const GUEST_AFTER: Duration = Duration::from_millis(500);
 /// Longest search for an earlier try of a write that is not repeated before the write. After a longer one, be it that owners
 /// are slow or that this process stood still, another try may have been answered. Clients seldom try again sooner.
 pub const SEARCH_SLOW: Duration = Duration::from_millis(20);
-#[deprecated = "a search asks only as many replicas as its level needs"]
-pub const SEARCH_ALL_MAX: Duration = Duration::from_millis(200);
 /// Time after which a write that is sent again is searched for first, for the same reason.
 pub const SEARCH_VALID: Duration = Duration::from_millis(500);
 /// Different seals of a table that one page of a scan accepts. Nodes differ only until they have fetched each other's schema.

@@ -240,7 +240,6 @@ fn outcome(error: Option<&CoordinatorError>) -> usize {
             | CoordinatorError::LevelNotAllowed { .. }
             | CoordinatorError::IdempotencyKeyNotKept { .. }
             | CoordinatorError::ReadAtAny
-            | CoordinatorError::NotFinalized
             | CoordinatorError::SiblingCap { .. }
             | CoordinatorError::BelowSeal { .. }
             | CoordinatorError::NoHigherTimestamp

@@ -241,9 +241,7 @@ impl Plan {
             Mode::Strict if consistency == Consistency::Any => fallbacks.retain(|node| *node == view.me),
             Mode::Strict | Mode::Sloppy => {}
         }
-        let defers_guest = !fallbacks.is_empty()
-            && mode == Mode::Strict
-            && kula_handoff::mark::applies(view.ring, view.schema, &table);
+        let defers_guest = !fallbacks.is_empty() && mode == Mode::Strict;
         let mut nodes: ByOwner<(NodeId, bool)> = nodes.into_iter().map(|node| (node, view.reaches(node))).collect();
         let counts_losses = nodes.iter().find_map(|(node, is_reached)| is_reached.then_some(*node));
         if let Some(at) = nodes.iter().position(|(node, _)| *node == view.me) {

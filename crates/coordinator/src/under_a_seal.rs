@@ -7,7 +7,7 @@ use crate::{
 };
 use kula_actor::Reply;
 use kula_lattice::{Context, Join, Mutation, OpId};
-use kula_placement::{ReadRepair, Ring, RingFacts};
+use kula_placement::ReadRepair;
 use kula_replica::{Origin, ReplicaError, ReplicaOp};
 use kula_types::{Horizon, Seal, SealVersion, Timestamp};
 use std::{collections::VecDeque, time::Duration};
@@ -161,21 +161,6 @@ fn an_addition_goes_to_the_new_generation_only_if_no_owner_can_have_it_in_the_ol
         let is_in_new = cluster.applied.iter().any(|(mutation, _)| mutation.table == new.id);
         assert_eq!((answer.is_ok(), is_in_new), (refusing == 3, refusing == 3), "{answer:?}");
     }
-}
-
-#[test]
-fn before_format_4_a_clients_own_date_is_refused_from_the_fence_on_and_nothing_is_sent() {
-    let mut cluster = Cluster::new();
-    cluster.coordinator.ring = Ring::new(RingFacts { format: 3, ..cluster.coordinator.ring.facts().clone() }).unwrap();
-    let ahead = KeyWrite { timestamp: Some(ClientDate::OfRequest(Timestamp::MAX)), ..put("lww", "k", "v") };
-    assert!(matches!(cluster.write(ahead), Err(CoordinatorError::ClockAhead { .. })));
-    let dated = |micros| KeyWrite { timestamp: Some(ClientDate::Fixed(at(micros))), ..put("lww", "k", "v") };
-    cluster.advance(Seal { opened: horizon(), ..Seal::default() });
-    assert!(cluster.write(dated(DATE)).is_ok(), "logged batches from before the round must still end");
-    cluster.advance(Seal { fenced: horizon(), ..Seal::default() });
-    assert!(matches!(cluster.write(dated(DATE)), Err(CoordinatorError::BelowSeal { date }) if date == at(DATE)));
-    assert!(cluster.applied.is_empty());
-    assert!(cluster.write(dated(DATE + 1)).is_ok());
 }
 
 #[test]

@@ -63,7 +63,7 @@ pub(crate) fn schema(statements: &[&str]) -> Schema {
             Statement::CreateType(create) => {
                 let field = |field: &FieldDefinition| {
                     let NewColumn { name, ty } = column(&field.name, &field.ty);
-                    Field { name, ty }
+                    Field::new(name, ty)
                 };
                 let name = create.name.name.text.parse().unwrap();
                 schema.create_type(&shop, &name, create.fields.iter().map(field).collect(), created).unwrap().0

@@ -1,6 +1,6 @@
 //! Time and randomness of one request, from which the functions of time and the ids of new list elements are made.
 
-use kula_placement::{Partitioner, Ring};
+use kula_placement::Partitioner;
 use kula_types::Timestamp;
 use std::cell::Cell;
 use uuid::Uuid;
@@ -18,8 +18,6 @@ pub struct Moment {
     /// The cluster's time. It is never a client's, because ids are made from it.
     pub now: Timestamp,
     pub partitioner: Partitioner,
-    /// Whether the cluster's format has the hidden cells for the scales of decimals.
-    pub(crate) keeps_scales: bool,
     /// 128 random bits.
     random: u128,
     made: Cell<u32>,
@@ -31,25 +29,12 @@ pub struct Moment {
 
 impl Moment {
     pub fn new(now: Timestamp, random: u128, partitioner: Partitioner) -> Moment {
-        Moment {
-            now,
-            partitioner,
-            keeps_scales: true,
-            random,
-            made: Cell::new(0),
-            requested: None,
-            repeatable_made: Cell::new(0),
-        }
+        Moment { now, partitioner, random, made: Cell::new(0), requested: None, repeatable_made: Cell::new(0) }
     }
 
     /// The same for a request to which a driver has given this date.
     pub fn requested_at(self, requested: Option<Timestamp>) -> Moment {
         Moment { requested, ..self }
-    }
-
-    /// The same in a cluster with this ring.
-    pub(crate) fn within(ring: &Ring, now: Timestamp, random: u128) -> Moment {
-        Moment { keeps_scales: ring.forgets_history(), ..Moment::new(now, random, ring.partitioner) }
     }
 
     /// Milliseconds since 1970.

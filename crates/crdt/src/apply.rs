@@ -256,11 +256,9 @@ impl<C: Cluster> Applying<'_, C> {
         cells.extend(changes.map(|(at, change)| MintedCell { at, change, prev: 0, reset_dot: None }));
         let (target, epoch) = (self.target, self.known.seal.epoch());
         let date = self.known.date_from(self.cluster.now());
-        let sealed =
-            self.known.seal.agreed().filter(|_| self.cluster.has_epochs()).and_then(|it| Seen::all_below(it.epoch));
-        let is_private = cells.iter().any(|cell| cell.at.kind() == Some(EntryCell::Counter))
-            && self.cluster.has_epochs()
-            && !self.cluster.reaches_quorum(target);
+        let sealed = self.known.seal.agreed().and_then(|it| Seen::all_below(it.epoch));
+        let is_private =
+            cells.iter().any(|cell| cell.at.kind() == Some(EntryCell::Counter)) && !self.cluster.reaches_quorum(target);
         let minted = self.cluster.with_minter(|minter: &mut Minter| {
             let minter = if is_private { &mut minter.private().minter } else { minter };
             let (dot, mut key_prev) = (minter.next(epoch), None);
@@ -315,11 +313,10 @@ impl<C: Cluster> Applying<'_, C> {
             };
             stored.extend(try_join_all(some.iter().map(read)).await?);
         }
-        // Owners may have sealed a round of which this node knows only the fence, or from cluster format 6 on only the
-        // opening. They refuse the delta if it has missed that too.
+        // Owners may have sealed a round of which this node knows only the opening.
+        // They refuse the delta if it has missed that too.
         let seal = Known::now(self.cluster, self.target).seal;
-        let may_be_sealed = if self.cluster.forgets_history() { seal.opened } else { seal.fenced };
-        let is_sealed = may_be_sealed.is_some_and(|horizon| first <= horizon.date);
+        let is_sealed = seal.opened.is_some_and(|horizon| first <= horizon.date);
         // A removed element is purged by its epoch alone. A counter keeps its dead dots until the horizon's date passes its total.
         let has_round_begun = rivals.iter().any(|rival| rival.epoch() < seal.epoch());
         let may_revive = |cell: &MintedCell| {

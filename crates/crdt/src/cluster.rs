@@ -63,16 +63,6 @@ pub trait Cluster {
 
     fn token(&self, key: &PartitionKey) -> Token;
 
-    /// Whether all nodes read watermarks (`Ring::has_epochs`).
-    fn has_epochs(&self) -> bool {
-        false
-    }
-
-    /// Whether all nodes keep the rules for the watermarks of counters (`Ring::forgets_history`).
-    fn forgets_history(&self) -> bool {
-        false
-    }
-
     /// Whether a fold of the key could reach its quorum now. A wrong answer only delays folds.
     fn reaches_quorum(&self, _target: &Target) -> bool {
         true

@@ -48,13 +48,13 @@ struct Folding<'a, C> {
 pub(crate) fn is_left_unfolded(cluster: &impl Cluster, dots: &Dots, target: &Target, now: Timestamp) -> bool {
     (dots.live.len() >= limits::FOLD_ENTRIES_MIN || dots.seen.len() >= limits::OLD_INTERVALS_MIN)
         && dots.live.values().all(|live| live.hlc.saturating_add(limits::FOLD_IDLE) < now)
-        && is_worth_folding(cluster, dots, &Known::now(cluster, target))
+        && is_worth_folding(dots, &Known::now(cluster, target))
 }
 
 /// Whether a fold would replace many entries or many dead dots. It never gives an entry to a counter that is deleted.
-fn is_worth_folding(cluster: &impl Cluster, dots: &Dots, known: &Known) -> bool {
+fn is_worth_folding(dots: &Dots, known: &Known) -> bool {
     let taken = foldable(dots, known).live;
-    let is_old = || Watermark::of(cluster, known, dots, |dot| !taken.contains(dot)).saves_much(&dots.seen);
+    let is_old = || Watermark::of(known, dots, |dot| !taken.contains(dot)).saves_much(&dots.seen);
     taken.len() >= limits::FOLD_ENTRIES_MIN || (!taken.is_empty() && is_old())
 }
 
@@ -86,7 +86,7 @@ pub async fn fold(cluster: &impl Cluster, target: &Target, at: &CellAt) -> Resul
     }
     let Some(mut state) = folding.read().await? else { return Ok(FoldOutcome::NoQuorum) };
     subtotal::sum_up(cluster, target, &folding.known, at, &state, Consistency::Quorum).await?;
-    if !is_worth_folding(cluster, &state, &folding.known) {
+    if !is_worth_folding(&state, &folding.known) {
         return Ok(FoldOutcome::NotNeeded);
     }
     if state.live.values().any(|live| is_young_proposal(live, cluster.now())) {
@@ -148,14 +148,11 @@ impl<C: Cluster> Folding<'_, C> {
 
     /// Writes the cell back with a watermark below all its entries.
     async fn shorten(&self) -> Result<(), CrdtError> {
-        if !(self.cluster.forgets_history()
-            && self.known.seal.agreed().is_some()
-            && self.cluster.reaches_quorum(self.target))
-        {
+        if !(self.known.seal.agreed().is_some() && self.cluster.reaches_quorum(self.target)) {
             return Ok(());
         }
         let Some(mut state) = self.read().await? else { return Ok(()) };
-        let watermark = Watermark::of(self.cluster, &self.known, &state, |_| true);
+        let watermark = Watermark::of(&self.known, &state, |_| true);
         if watermark.saves_much(&state.seen) {
             watermark.put_into(&mut state.seen);
             self.write(state, DeltaKind::WithState(self.known.seal.version())).await?;
@@ -196,16 +193,12 @@ impl<C: Cluster> Folding<'_, C> {
         let reset = reset.map(|(removed, _)| Entry::Reset(removed));
         // A reset under its old dot would hold the watermark back. Its twins die only with a new one, or folds that
         // each keep another twin could kill them all.
-        let renewed = reset.as_ref().filter(|_| self.cluster.forgets_history());
-        let is_kept = |live: &Live| renewed.is_none() && live.entry().ok() == reset;
-        let kept = state.live.iter().filter(|(_, live)| is_kept(live));
-        let mut seen = state.seen.without(kept.map(|(dot, live)| (*dot, live.prev)));
+        let mut seen = state.seen.clone();
         for live in state.live.values() {
             // A rival that arrives later is the same addition, so it must be dead on arrival.
             live.entry()?.rivals().iter().for_each(|rival| seen.insert(*rival, rival.seq() - 1));
         }
-        Watermark::of(self.cluster, &self.known, whole, |dot| state.live.get(dot).is_none_or(is_kept))
-            .put_into(&mut seen);
+        Watermark::of(&self.known, whole, |dot| !state.live.contains(dot)).put_into(&mut seen);
         if planted(Mutant::FoldKeepsAdditions) {
             seen = Seen::new();
         }
@@ -222,7 +215,7 @@ impl<C: Cluster> Folding<'_, C> {
                 delta.live.insert(*dot, live.clone());
             }
         }
-        if let Some(reset) = renewed {
+        if let Some(reset) = &reset {
             self.add(&mut delta, reset, date);
         }
         self.add(&mut delta, &Entry::Folded(total), date);

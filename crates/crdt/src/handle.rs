@@ -312,14 +312,6 @@ impl Cluster for TimedCluster<'_> {
         self.shared.coordinators.ring().peek().token(key)
     }
 
-    fn has_epochs(&self) -> bool {
-        self.shared.coordinators.ring().peek().has_epochs()
-    }
-
-    fn forgets_history(&self) -> bool {
-        self.shared.coordinators.ring().peek().forgets_history()
-    }
-
     fn reaches_quorum(&self, target: &Target) -> bool {
         self.shared.coordinators.reaches_quorum(&target.table, &target.key)
     }

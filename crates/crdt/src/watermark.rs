@@ -7,10 +7,7 @@
 //!    of a round that is sealed itself. So the writer of a watermark has read all entries that name a dot below it.
 //! 2. A retry that finds a rival below the watermark, and none above it, is refused.
 
-use crate::{
-    cluster::{Cluster, Known},
-    limits,
-};
+use crate::{cluster::Known, limits};
 use kula_fault::AgeingMutant;
 use kula_lattice::{Dots, Live, Seen};
 use kula_types::Dot;
@@ -23,12 +20,12 @@ pub(crate) struct Watermark {
 
 impl Watermark {
     /// The highest watermark for a cell that was read after `known`. It spares the entries that stay, and their rivals.
-    pub fn of(cluster: &impl Cluster, known: &Known, cell: &Dots, stays: impl Fn(&Dot) -> bool) -> Watermark {
+    pub fn of(known: &Known, cell: &Dots, stays: impl Fn(&Dot) -> bool) -> Watermark {
         if AgeingMutant::CountersKeepHistory.is_planted() {
             return Watermark { below: 0 };
         }
         let is_round_sealed = known.seal.agreed() == known.seal.opened;
-        let prior = known.prior_seal.filter(|_| is_round_sealed && cluster.forgets_history()).unwrap_or(0);
+        let prior = known.prior_seal.filter(|_| is_round_sealed).unwrap_or(0);
         // A young cell has no old dots, and needs no watermark.
         let end = cell.seen.iter().map(|run| run.epoch + 1).filter(|end| *end <= prior).max().unwrap_or(0);
         let oldest = |(dot, live): (&Dot, &Live)| {

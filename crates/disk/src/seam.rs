@@ -85,6 +85,10 @@ pub trait Disk: Send + Sync + 'static {
     fn run_all(&self, tasks: &mut [&mut (dyn FnMut() + Send)]) {
         tasks.iter_mut().for_each(|task| task());
     }
+    /// Whether the components of a small SSTable share one file. Tests turn it off, to give small tables the files of large ones.
+    fn joins_small_files(&self) -> bool {
+        true
+    }
     /// The master key that opens this disk; None if it does not encrypt.
     fn master_key_id(&self) -> Option<KeyId> {
         None

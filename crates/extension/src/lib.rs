@@ -53,7 +53,20 @@ pub struct Node {
 impl Node {
     /// The change feeds of the cluster's tables (`docs/develop/changes.md`).
     pub fn changes(&self) -> Feeds {
-        Feeds::new(self.operator.clone(), self.keys.coordinators().clone())
+        let parts = self.operator.parts();
+        let node = kula_feed::Node {
+            me: self.id,
+            clock: parts.clock.clone(),
+            disk: parts.disk.clone(),
+            registry: self.registry.clone(),
+            ring: self.ring.clone(),
+            schema: self.schema.clone(),
+            peers: self.peers.clone(),
+            storage: self.storage.clone(),
+            replicas: parts.replicas.clone(),
+            handoff: parts.handoff.clone(),
+        };
+        Feeds::new(node, self.keys.coordinators().clone())
     }
 }
 

@@ -2,12 +2,10 @@
 
 use crate::{
     Feeds,
-    verbs::{AskLogStatus, LogPage, NoPage, ReadArchived, ReadLog, ReadPage, TimedPage},
+    verbs::{AskLogStatus, ReadPage},
 };
 use actix::prelude::{Actor, Handler};
-use kula_actor::{
-    ActorThread, ChildSpec, KulaContext, Lost, MailboxConfig, OnPanic, Reply, Subscriber, child, supervised,
-};
+use kula_actor::{ActorThread, ChildSpec, KulaContext, MailboxConfig, OnPanic, Subscriber, child, supervised};
 use kula_transport::InboundBatch;
 use kula_wire::Verb;
 
@@ -20,7 +18,7 @@ pub fn spawn(feeds: &Feeds, thread: ActorThread) -> ChildSpec {
     let (parts, feeds) = (&feeds.node, feeds.clone());
     let actor = move || ChangesActor { feeds: feeds.clone() };
     let (handle, child) = child(&parts.registry, "changes", MailboxConfig::default(), OnPanic::Restart, thread, actor);
-    parts.peers.register(ReadLog::SERVICE, Subscriber::from(&handle));
+    parts.peers.register(ReadPage::SERVICE, Subscriber::from(&handle));
     child
 }
 
@@ -37,20 +35,9 @@ impl Handler<InboundBatch> for ChangesActor {
         for inbound in frames {
             if let Ok(read) = inbound.read::<ReadPage>() {
                 self.feeds.serve(read, inbound.reply_of::<ReadPage>());
-            } else if let Ok(read) = inbound.read::<ReadLog>() {
-                self.feeds.serve(read.into(), untimed(inbound.reply_of::<ReadLog>()));
-            } else if let Ok(read) = inbound.read::<ReadArchived>() {
-                self.feeds.serve(read.into(), untimed(inbound.reply_of::<ReadArchived>()));
             } else if let Ok(AskLogStatus) = inbound.read() {
                 inbound.reply_of::<AskLogStatus>().send(self.feeds.node.storage.change_log());
             }
         }
     }
-}
-
-/// The reply to a request of cluster format 5.
-fn untimed(reply: Reply<Result<LogPage, NoPage>>) -> Reply<Result<TimedPage, NoPage>> {
-    Reply::new(move |answer: Result<Result<TimedPage, NoPage>, Lost>| {
-        reply.send(answer.unwrap_or(Err(NoPage::Busy)).map(|timed| timed.page));
-    })
 }

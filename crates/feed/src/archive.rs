@@ -73,12 +73,6 @@ impl ArchiveFeed {
         tokens: RangeInclusive<Token>,
     ) -> Result<ArchiveFeed, FeedError> {
         let (ring, archived, now) = (feeds.node.ring.load(), feeds.archived_schema(), feeds.wall());
-        if !ring.logs_changes() {
-            return Err(FeedError::NotFinalized);
-        }
-        if tokens != (Token::MIN..=Token::MAX) && !ring.forgets_history() {
-            return Err(FeedError::Options { why: "an archive can be divided only after `kula upgrade finalize`" });
-        }
         let cursor = cursor.map(ArchiveCursor::decode).transpose()?;
         cursor.iter().try_for_each(|cursor| check(cursor, &ring, &archived.schema, &tokens))?;
         let since = archived.schema.archive_since().ok_or(FeedError::ArchiveOff)?;
@@ -150,7 +144,7 @@ impl ArchiveFeed {
         let faults = self.logs.faults();
         Ok(ArchiveBatch {
             writes,
-            cursor: cursor.encode(&self.ring),
+            cursor: cursor.encode(),
             complete_until,
             logged_until,
             ring: self.ring.clone(),
@@ -163,7 +157,7 @@ impl ArchiveFeed {
 
     /// Sets the time up to which the logs are read next, and returns whether it lies in the past.
     fn step_through_break(&mut self) -> bool {
-        let until = if self.ring.forgets_history() { self.catch_up.until(self.feeds.wall()) } else { None };
+        let until = self.catch_up.until(self.feeds.wall());
         let period = |time: Timestamp| u128::from(time.micros().unsigned_abs()) / limits::ARCHIVE_SEEN_FOR.as_micros();
         match (std::mem::replace(&mut self.logs.until, until), until) {
             // A replay's overlap relies on the span of marks for which copies are dropped.
@@ -283,6 +277,6 @@ fn keyspaces(ring: &Ring, schema: &Schema) -> (Vec<Name>, BTreeSet<Name>) {
         ArchiveScope::Keyspaces(names) => names.contains(name),
         _ => !kula_operator::SYSTEM_KEYSPACES.contains(&name.as_str()),
     };
-    let is_followed = |name: &&Name| with_tables.contains(*name) || (ring.forgets_history() && is_named(name));
+    let is_followed = |name: &&Name| with_tables.contains(*name) || is_named(name);
     (ring.keyspaces.keys().filter(is_followed).cloned().collect(), with_tables)
 }

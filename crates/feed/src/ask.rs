@@ -4,13 +4,12 @@ use crate::{
     FeedError, Feeds, limits,
     machine::{Ask, Gap, LogReader, Members, Pace, Progress, Trouble},
     memory::PageRoom,
-    verbs::{LogPage, NoPage, ReadArchived, ReadLog, ReadPage, Tables, TimedPage, Wanted},
+    verbs::{NoPage, ReadPage, Tables, TimedPage, Wanted},
 };
 use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use kula_actor::{Lost, Reply};
 use kula_storage::engine::ChangesFrom;
 use kula_types::{Mono, NodeId};
-use kula_wire::Verb;
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -216,51 +215,19 @@ impl Feeds {
                     .ok_or(Trouble::NoRoom)
             }));
         });
-        let untimed = |answer: Result<LogPage, NoPage>| {
-            answer.map(|page| TimedPage { page, settled: 0, waited_ms: 0, past: None })
-        };
         if node == self.node.me {
             self.serve(read, reply);
-        } else if self.node.ring.load().forgets_history() {
-            self.ask_peer(node, &read, reply, |answer| answer);
         } else {
-            let ReadPage {
-                reader,
-                has_finished,
-                wanted: Wanted { tables, first_token, last_token },
-                from,
-                bytes_max,
-                ..
-            } = read;
-            match tables {
-                Tables::One(table) => {
-                    let read = ReadLog { reader, has_finished, table, first_token, last_token, from, bytes_max };
-                    self.ask_peer(node, &read, reply, untimed);
-                }
-                Tables::Archived { schema } => {
-                    self.ask_peer(
-                        node,
-                        &ReadArchived { reader, has_finished, schema, from, bytes_max },
-                        reply,
-                        untimed,
-                    );
-                }
-            }
+            self.ask_peer(node, &read, reply);
         }
         answered.map(move |answer| (tag, answer.unwrap_or(Err(Trouble::Unreachable)))).boxed()
     }
 
     /// The reply is dropped if the node does not answer.
-    fn ask_peer<V: Verb<Answer: Send + 'static>, T: Send + 'static>(
-        &self,
-        node: NodeId,
-        read: &V,
-        reply: Reply<T>,
-        convert: fn(V::Answer) -> T,
-    ) {
-        let answered = Reply::new(move |answer: Result<Result<V::Answer, _>, Lost>| {
+    fn ask_peer(&self, node: NodeId, read: &ReadPage, reply: Reply<Result<TimedPage, NoPage>>) {
+        let answered = Reply::new(move |answer: Result<Result<Result<TimedPage, NoPage>, _>, Lost>| {
             if let Ok(Ok(answer)) = answer {
-                reply.send(convert(answer));
+                reply.send(answer);
             }
         });
         self.node.peers.ask(node, read, self.mono().after(limits::PAGE_TIMEOUT), answered);

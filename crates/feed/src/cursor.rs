@@ -81,17 +81,14 @@ pub struct ArchiveCursor {
 impl Cursor {
     /// The text in the newest version that all members of this ring read.
     pub fn encode(mut self, ring: &Ring) -> String {
-        if ring.forgets_history() {
-            let newest = |it: &Cursor| {
-                if ring.has_cursors_of_version_3() { encode(3, &(it, it.unmarked)) } else { encode(2, it) }
-            };
-            let mut text = newest(&self);
-            while text.len() > limits::CURSOR_BYTES_MAX && self.trail.shed() {
-                text = newest(&self);
-            }
-            return text;
+        let newest = |it: &Cursor| {
+            if ring.has_cursors_of_version_3() { encode(3, &(it, it.unmarked)) } else { encode(2, it) }
+        };
+        let mut text = newest(&self);
+        while text.len() > limits::CURSOR_BYTES_MAX && self.trail.shed() {
+            text = newest(&self);
         }
-        encode(1, &(self.scope, self.table, self.snapshot, PlacesV1::from(self.places)))
+        text
     }
 
     pub fn decode(text: &str) -> Result<Cursor, FeedError> {
@@ -113,12 +110,8 @@ impl Cursor {
 }
 
 impl ArchiveCursor {
-    /// The cursor's text, in the newest version that all members of this ring read.
-    pub fn encode(self, ring: &Ring) -> String {
-        if ring.forgets_history() {
-            return encode(2, &self);
-        }
-        encode(1, &(self.cluster, self.since, PlacesV1::from(self.places)))
+    pub fn encode(&self) -> String {
+        encode(2, self)
     }
 
     pub fn decode(text: &str) -> Result<ArchiveCursor, FeedError> {

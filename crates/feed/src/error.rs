@@ -13,8 +13,6 @@ pub enum FeedError {
     NotLogged { table: String },
     #[error("the archive is off")]
     ArchiveOff,
-    #[error("the change feed needs cluster format 5")]
-    NotFinalized,
     /// The consumer was away when a running feed would have sent `drop`.
     #[error("the cursor's table was dropped")]
     Dropped,
@@ -37,7 +35,7 @@ impl FeedError {
     pub fn code(&self) -> &'static Code {
         match self {
             FeedError::Coordinator(error) => codes::of_coordinator(error),
-            FeedError::NotLogged { .. } | FeedError::NotFinalized => &codes::CHANGES_OFF,
+            FeedError::NotLogged { .. } => &codes::CHANGES_OFF,
             FeedError::ArchiveOff => &codes::ARCHIVE_OFF,
             FeedError::Dropped => &codes::NO_SUCH_TABLE,
             FeedError::Options { .. } => &codes::PARAMETER,
@@ -56,7 +54,6 @@ impl FeedError {
             }
             FeedError::ArchiveOff => "kula backup archive --all, or --keyspace NAME".into(),
             FeedError::Dropped => "drop the copy too".into(),
-            FeedError::NotFinalized => "kula upgrade finalize".into(),
             FeedError::Options { .. } => "correct the options; docs/develop/changes.md lists them".into(),
             FeedError::Cursor { .. } => {
                 "use this feed's last cursor with the same options; or delete the cursor, and begin with a snapshot"

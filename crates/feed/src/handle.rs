@@ -73,7 +73,7 @@ pub struct Feeds {
 }
 
 impl Feeds {
-    pub fn of_node(node: Node, coordinators: Coordinators) -> Feeds {
+    pub fn new(node: Node, coordinators: Coordinators) -> Feeds {
         Feeds {
             started: node.clock.mono(),
             node: Arc::new(node),
@@ -127,7 +127,7 @@ impl Feeds {
         let logged = schema.tables().filter(|table| table.options.cdc_since().is_some());
         let mut tables: Vec<String> = logged.map(|table| format!("{}.{}", table.keyspace, table.name)).collect();
         tables.sort();
-        json!({ "logging": ring.logs_changes(), "tables": tables, "nodes": nodes.collect::<Vec<_>>() })
+        json!({ "logging": true, "tables": tables, "nodes": nodes.collect::<Vec<_>>() })
     }
 
     /// Whether this node, which has handed its data over, should stay a little longer for feeds that still read its log.

@@ -14,7 +14,6 @@ pub mod limits;
 mod machine;
 mod memory;
 mod node;
-mod released;
 mod render;
 mod roster;
 mod serve;

@@ -109,7 +109,7 @@ impl Feeds {
         // Only a start forgets that the node has had guests.
         let is_before_start = |until| until < self.wall().saturating_sub(self.mono().since(self.started));
         let had_guests = query.until.is_some_and(|it| is_before_start(it) || !parts.handoff.guests().load().is_empty());
-        let settled = if ring.forgets_history() { ring.version } else { 0 };
+        let settled = ring.version;
         // Writes that were checked against an earlier schema or ring may still be on their way to the commit log.
         let must_settle = !matches!(query.from, ChangesFrom::After(_))
             || handed_over.is_some()
@@ -145,13 +145,12 @@ impl Feeds {
         }));
     }
 
-    /// Whether this node logs the tables, and defines them as the reader does.
+    /// Whether this node defines the tables as the reader does.
     fn agrees_on(&self, tables: Tables) -> bool {
         let definition = |id| self.node.schema.load().table(id).and_then(|table| self.definitions.of(table));
-        self.node.ring.load().logs_changes()
-            && match tables {
-                Tables::One(table) => definition(table.id) == Some(table),
-                Tables::Archived { schema } => self.archived_schema().digest == schema,
-            }
+        match tables {
+            Tables::One(table) => definition(table.id) == Some(table),
+            Tables::Archived { schema } => self.archived_schema().digest == schema,
+        }
     }
 }

@@ -7,7 +7,7 @@ use crate::{
         Progress,
         trail::{LogTrail, Partial, SentRange, Stretch, Tally, Trail},
     },
-    verbs::{Definition, LogPage, NoPage, PageFacts, ReadLog, ReadPage, TimedPage},
+    verbs::{Definition, LogPage, NoPage, PageFacts, ReadPage, Tables, TimedPage, Wanted},
 };
 use kula_clock::Random;
 use kula_disk::log::Position;
@@ -36,7 +36,7 @@ fn ring(format: u8) -> Ring {
 
 /// The cursor of a feed that has its place in the log of a cluster's only node.
 fn cursor() -> Cursor {
-    let (ring, first_token, last_token, dc) = (ring(5), Token(-1), Token(1), Some("dc1".into()));
+    let (ring, first_token, last_token, dc) = (ring(7), Token(-1), Token(1), Some("dc1".into()));
     let scope =
         Scope { cluster: ring.cluster, table: TableId([4; 16]), form: Form::Writes, first_token, last_token, dc };
     let mut progress = Progress::new(&scope.members(&ring, &"kv".parse().unwrap()), None, table().since);
@@ -68,7 +68,7 @@ fn trail() -> Trail {
 fn a_cursor_with_a_position_that_is_too_long_keeps_its_places() {
     let mut long = cursor();
     long.trail.partials[0].next = Blob(vec![1; 64 << 10].into());
-    let Cursor { places, trail, .. } = Cursor::decode(&long.clone().encode(&ring(6))).unwrap();
+    let Cursor { places, trail, .. } = Cursor::decode(&long.clone().encode(&ring(7))).unwrap();
     assert_eq!((places, trail.partials, trail.snapshot), (long.places, Vec::new(), long.trail.snapshot));
 }
 
@@ -77,20 +77,18 @@ fn a_cursor_and_the_messages_keep_their_bytes() {
     fn hex(message: &impl serde::Serialize) -> String {
         kula_wire::encode(message).unwrap().iter().map(|byte| format!("{byte:02x}")).collect()
     }
-    let (first_token, last_token, from) = (Token(-1), Token(1), ChangesFrom::After(place()));
-    let read = ReadLog { reader: 1, has_finished: true, table: table(), first_token, last_token, from, bytes_max: 9 };
+    let (first_token, last_token) = (Token(-1), Token(1));
+    let wanted = Wanted { tables: Tables::One(table()), first_token, last_token };
     let (last, head, time) = (place(), place(), Some(table().since));
     let about =
         PageFacts { last, head, time, has_hole: true, ring_version: 8, has_guests: false, handed_over: Some(7) };
     let answers = [Ok(LogPage { about, changes: vec![Blob("m".into())] }), Err(NoPage::OtherSchema), Err(NoPage::Busy)];
-    insta::assert_snapshot!(
-        [cursor().encode(&ring(5)), hex(&read), hex(&answers), hex(&ChangeLogStatus::default())].join("\n")
-    );
+    insta::assert_snapshot!([hex(&answers), hex(&ChangeLogStatus::default())].join("\n"));
     let from = ChangesFrom::Since { time: table().since, logged_from: time };
-    let read = ReadPage { from, wait_ms: 900, until: time, ..read.into() };
+    let read = ReadPage { reader: 1, has_finished: true, wanted, from, bytes_max: 9, wait_ms: 900, until: time };
     let past = Some(kula_storage::engine::PastPage { until: table().since, is_last: true, whole_until: time });
     let answer = answers[0].clone().map(|page| TimedPage { page, settled: 8, waited_ms: 3, past });
-    let lines = [cursor().encode(&ring(6)), archive_cursor().encode(&ring(6)), hex(&read), hex(&answer)];
+    let lines = [cursor().encode(&ring(7)), archive_cursor().encode(), hex(&read), hex(&answer)];
     insta::assert_snapshot!("format_6", lines.join("\n"));
 }
 
@@ -104,7 +102,7 @@ fn a_cursor_of_format_8_tells_of_rows_without_a_marker() {
 
 #[test]
 fn a_cursor_that_is_cut_or_changed_is_refused() {
-    let (text, mut random) = (cursor().encode(&ring(6)), Random::new(1));
+    let (text, mut random) = (cursor().encode(&ring(7)), Random::new(1));
     assert_eq!(Cursor::decode(&text).unwrap(), cursor());
     for at in 0..text.len() {
         let mut changed = text.clone().into_bytes();
@@ -118,11 +116,12 @@ fn a_cursor_that_is_cut_or_changed_is_refused() {
 }
 
 #[test]
-fn a_cursor_of_format_5_is_read_and_written_again_as_it_was() {
-    let text = cursor().encode(&ring(5));
-    assert_eq!(Cursor::decode(&text).unwrap().encode(&ring(5)), text);
-    let text = archive_cursor().encode(&ring(5));
-    assert_eq!(ArchiveCursor::decode(&text).unwrap().encode(&ring(5)), text);
+fn a_cursor_of_format_5_keeps_its_place() {
+    let text = "ARAAAAAAAAAAAAAAAAAAAAAABAQEBAQEBAQEBAQEBAQEBAEBAgEDZGMxBAQEBAQEBAQEBAQEBAQEBAoGBwEAAQEQAAAAAAAAAAAAAAAAAAAAAAEC-wAgAwAAAAAAzPxdmQ";
+    let Cursor { scope, table, snapshot, places, .. } = Cursor::decode(text).unwrap();
+    assert_eq!((scope, table, snapshot), (cursor().scope, cursor().table, cursor().snapshot));
+    let logs = |places| Vec::from_iter(Progress::resume(places).logs());
+    assert_eq!(logs(places), logs(cursor().places));
 }
 
 fn archive_cursor() -> ArchiveCursor {

@@ -35,7 +35,7 @@ pub enum Tables {
     },
 }
 
-/// Asks for the next page of a node's change log, from cluster format 6 on.
+/// Asks for the next page of a node's change log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadPage {
     /// A number that tells this feed from others.
@@ -60,28 +60,6 @@ pub struct TimedPage {
     pub waited_ms: u16,
     /// The answer to `until`. With it, `has_guests` says whether the node may have had any at that time.
     pub past: Option<PastPage>,
-}
-
-/// `ReadPage` for one table in cluster format 5.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReadLog {
-    pub reader: u64,
-    pub has_finished: bool,
-    pub table: Definition,
-    pub first_token: Token,
-    pub last_token: Token,
-    pub from: ChangesFrom,
-    pub bytes_max: u32,
-}
-
-/// `ReadPage` for the archive in cluster format 5.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReadArchived {
-    pub reader: u64,
-    pub has_finished: bool,
-    pub schema: u128,
-    pub from: ChangesFrom,
-    pub bytes_max: u32,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -111,7 +89,7 @@ pub struct PageFacts {
 /// The reason why a node gives no page now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NoPage {
-    /// The node has an earlier or a later definition of the table, or does not know that the upgrade is finalized.
+    /// The node has an earlier or a later definition of the table.
     OtherSchema,
     /// The node has too many readers, or its log cannot be read or written.
     Busy,
@@ -120,13 +98,6 @@ pub enum NoPage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AskLogStatus;
 
-impl Verb for ReadLog {
-    const CODE: u16 = 0x1001;
-    const NAME: &'static str = "read_change_log";
-    const LANE: Lane = Lane::Bulk;
-    type Answer = Result<LogPage, NoPage>;
-}
-
 impl Verb for AskLogStatus {
     const CODE: u16 = 0x1002;
     const NAME: &'static str = "change_log_status";
@@ -134,30 +105,9 @@ impl Verb for AskLogStatus {
     type Answer = ChangeLogStatus;
 }
 
-impl Verb for ReadArchived {
-    const CODE: u16 = 0x1003;
-    const NAME: &'static str = "read_archived_changes";
-    const LANE: Lane = Lane::Bulk;
-    type Answer = Result<LogPage, NoPage>;
-}
-
 impl Verb for ReadPage {
     const CODE: u16 = 0x1004;
     const NAME: &'static str = "read_change_page";
     const LANE: Lane = Lane::Bulk;
     type Answer = Result<TimedPage, NoPage>;
-}
-
-impl From<ReadLog> for ReadPage {
-    fn from(ReadLog { reader, has_finished, table, first_token, last_token, from, bytes_max }: ReadLog) -> ReadPage {
-        let wanted = Wanted { tables: Tables::One(table), first_token, last_token };
-        ReadPage { reader, has_finished, wanted, from, bytes_max, wait_ms: 0, until: None }
-    }
-}
-
-impl From<ReadArchived> for ReadPage {
-    fn from(ReadArchived { reader, has_finished, schema, from, bytes_max }: ReadArchived) -> ReadPage {
-        let wanted = Wanted { tables: Tables::Archived { schema }, first_token: Token::MIN, last_token: Token::MAX };
-        ReadPage { reader, has_finished, wanted, from, bytes_max, wait_ms: 0, until: None }
-    }
 }

@@ -220,9 +220,6 @@ impl GossipActor {
             self.voters.clone_from(&settings.voters);
             self.step(Event::Voters { members: settings.voters }, ctx);
         }
-        if settings.may_summarise {
-            self.step(Event::AllowSummaries, ctx);
-        }
         if settings.leaving {
             self.step(Event::Leave, ctx);
         }

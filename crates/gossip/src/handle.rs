@@ -36,7 +36,6 @@ pub(crate) struct Settings {
     pub voters: Vec<NodeId>,
     pub subscribers: Vec<Subscriber<GossipEvent>>,
     pub leaving: bool,
-    pub may_summarise: bool,
 }
 
 impl Gossip {
@@ -62,11 +61,6 @@ impl Gossip {
     /// Sets the nodes whose suspicions count: the ring's members. While the list is empty, all known nodes vote.
     pub fn set_voters(&self, members: Vec<NodeId>) {
         self.tell(|settings| settings.voters = members);
-    }
-
-    /// Lets a large cluster gossip by pushes and summaries, which releases before cluster format 6 do not know.
-    pub fn allow_summaries(&self) {
-        self.tell(|settings| settings.may_summarise = true);
     }
 
     /// Sends all later events to a subscriber, after a `Discovered` for each known peer and a `PeerUp` for each that is

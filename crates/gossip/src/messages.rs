@@ -23,7 +23,7 @@ impl FactKey {
     pub const VERSION: FactKey = FactKey(10);
     /// The end of a node's certificate in seconds since 1970, 8 bytes, little endian. Absent without TLS.
     pub const CERTIFICATE: FactKey = FactKey(7);
-    /// The newest cluster format that a node's release knows, 1 byte. Absent for format 1.
+    /// The newest cluster format that a node's release knows, 1 byte.
     pub const FORMAT: FactKey = FactKey(8);
     /// The last CQL clients with wrong clocks that a node has served, as `kula_operator::client_clocks` encodes them.
     pub const CLIENT_CLOCKS: FactKey = FactKey(11);

@@ -159,7 +159,7 @@ impl HandoffActor {
     fn ask_for_share(&mut self, target: NodeId, ctx: &KulaContext<Self>) {
         let (now, dispatcher) = (self.clock.mono(), &mut self.service.dispatcher);
         let is_up = matches!(self.peers.link_state(target), Some(LinkState::Up { .. }));
-        if !is_up || !self.ring.peek().compares_recent() {
+        if !is_up {
             return dispatcher.set_share(now, target, u64::MAX);
         }
         if dispatcher.owed_to(target).count == 0 {
@@ -197,7 +197,7 @@ impl HandoffActor {
     fn settle(&mut self, ctx: &mut KulaContext<Self>) {
         let began = self.clock.mono();
         self.service.dispatcher.retune(began, &self.tunables);
-        self.service.dispatcher.follow_format(&self.ring.peek());
+        self.service.dispatcher.follow_ring(&self.ring.peek());
         match self.service.commit(self.clock.wall()) {
             Ok(committed) => self.answer(began, committed),
             Err(failure) => return ctx.fence(failure.to_string()),

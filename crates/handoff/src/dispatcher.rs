@@ -166,10 +166,9 @@ impl Dispatcher {
         Ok(())
     }
 
-    /// Lets new epochs of guests, and the rates of new deliveries, follow the ring and its cluster format.
-    pub fn follow_format(&mut self, ring: &kula_placement::Ring) {
-        self.store.guests().tags_epochs = !ring.is_none() && ring.forgets_history();
-        self.members = if ring.compares_recent() { ring.nodes.len() } else { 0 };
+    /// Lets the rates of new deliveries follow the number of members.
+    pub fn follow_ring(&mut self, ring: &kula_placement::Ring) {
+        self.members = ring.nodes.len();
     }
 
     /// Epoch for a guest whose hint was just kept. None if the disk has no room to store a new epoch.

@@ -69,8 +69,6 @@ pub fn tables_of_epochs(epochs: &[(NodeId, Epoch)]) -> impl Fn(TableId) -> bool 
 pub(crate) struct Guests {
     disk: Arc<dyn Disk>,
     epochs: GuestEpochs,
-    /// Whether the cluster format allows new epochs a tag.
-    pub tags_epochs: bool,
 }
 
 impl Guests {
@@ -85,7 +83,7 @@ impl Guests {
                 Err(_) => {}
             }
         }
-        Ok(Guests { disk, epochs, tags_epochs: false })
+        Ok(Guests { disk, epochs })
     }
 
     pub fn epochs(&self) -> &GuestEpochs {
@@ -99,7 +97,7 @@ impl Guests {
             return Ok(current);
         }
         let begun = self.disk.salt().and_then(|salt| {
-            let mut epoch = Epoch(if self.tags_epochs { TAGGED << 32 | salt >> 33 } else { salt });
+            let mut epoch = Epoch(TAGGED << 32 | salt >> 33);
             while epochs.ended.contains(&epoch) {
                 epoch.0 = epoch.0.wrapping_add(1);
             }
@@ -235,12 +233,10 @@ mod tests {
     }
 
     #[test]
-    fn from_format_6_on_the_tables_of_an_epoch_are_known_without_a_schema() {
+    fn the_tables_of_an_epoch_are_known_without_a_schema() {
         let (disk, table, owner) = (SimDisk::new(1), TableId([7; 16]), node(1));
         let mut guests = open(&disk);
-        let old = guests.epoch_for(owner).unwrap();
-        guests.tags_epochs = true;
-        assert_eq!((guests.epoch_for(owner), old.tag(owner)), (Ok(old), None));
+        guests.epoch_for(owner).unwrap();
         let [ended, current] =
             [(); 2].map(|()| guests.delivered(owner).and_then(|()| guests.epoch_for(owner)).unwrap());
         let is_ended = tables_of_epochs(&[(owner, open(&disk).epochs()[&owner].ended[1])]);

@@ -1,19 +1,12 @@
-//! The mark by which an owner tells a guest from an ordinary hint (`docs/format/hint-log.md`). Cluster format 6.
+//! The mark by which an owner tells a guest from an ordinary hint (`docs/format/hint-log.md`).
 //!
 //! The mark stands in front of the mutation, so it goes wherever the hint is passed on. Only a coordinator sets it: a hint
 //! that a leaving node hands over is stored like a guest, but is not the last copy of its write.
 
 use bytes::Bytes;
-use kula_placement::Ring;
-use kula_schema::{Schema, Table};
 
 /// No version of a mutation has this number.
 const MARK: u8 = 0xff;
-
-/// Whether the guests of a table get the mark. A node may learn of the format by its ring or by its schema first.
-pub fn applies(ring: &Ring, schema: &Schema, table: &Table) -> bool {
-    ring.compares_recent() || (table.takes_timestamps() && (ring.forgets_history() || schema.eras().is_some()))
-}
 
 pub fn with(mutation: &[u8]) -> Bytes {
     [&[MARK], mutation].concat().into()

@@ -19,7 +19,7 @@ use serde::Deserialize;
 #[serde(deny_unknown_fields)]
 struct Create {
     store: StoreAccess,
-    /// Without effect: release 0.3.0 needed it for the store of another cluster.
+    /// Without effect. The command of the last release sends it.
     #[serde(default, rename = "new_cluster")]
     _new_cluster: bool,
 }

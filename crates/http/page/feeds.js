@@ -17,10 +17,9 @@ const COLUMNS = [
   figure("Lag", ({ lag_ms }) => lag_ms, (ms) => (ms == null ? "unknown" : duration(ms))),
 ];
 
-/** The members whose followers are missing. Before cluster format 6, a node asks no other. */
-export function unheard({ format, followers_unknown_at: unknown = [] }) {
-  if (unknown.length === 0) return false;
-  return format < 6 ? "of this node only, until kula upgrade finalize" : badge("warn", `no word from ${some(unknown, 2)}`);
+/** The members whose followers are missing. */
+export function unheard({ followers_unknown_at: unknown = [] }) {
+  return unknown.length > 0 && badge("warn", `no word from ${some(unknown, 2)}`);
 }
 
 export function showFeeds(status) {

@@ -15,7 +15,6 @@ const POINTS_REPEATED = 2;
 const GAPS = {
   unreachable: "no connection",
   silent: "no answer in time",
-  unsupported: "the release there does not give them",
 };
 
 /** @param {Series | undefined} held @param {string} range @param {AbortSignal} signal @returns {Promise<Series>} */

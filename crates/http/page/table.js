@@ -74,8 +74,7 @@ export function showTableUsage({ tables: [table], silent, details }) {
   showTable("shares", OF_NODES, [...details.nodes, ...silent.map((name) => ({ name }))]);
   showTable("hottest", [KEY, figure("Share of requests", ({ amount }) => amount / 100, percent)], table.hottest, "No key stands out in the last minute.");
   showTable("largest", [KEY, figure("Size", ({ amount }) => amount, bytes)], table.largest, "No partition is large.");
-  const older = details.nodes.filter((node) => !node.tells_statements).map(({ name }) => name);
-  showStatements(details.statements, [silence(silent), older.length > 0 && badge("warn", `without ${some(older, 3)}, of an older release`)]);
+  showStatements(details.statements, [silence(silent)]);
 }
 
 /** The table's SSTables with its indexes and views. @param {any} stored @param {any[]} nodes */

@@ -162,7 +162,6 @@ impl From<CoordinatorError> for Problem {
             CoordinatorError::IdempotencyKeyNotKept { need, rf } => {
                 about("ask for the level quorum, or leave Idempotency-Key out").fact("asked", need).fact("rf", rf)
             }
-            CoordinatorError::NotFinalized => about("kula upgrade finalize"),
             CoordinatorError::IndexBuilding { .. } => about("ask again when the index is built"),
             CoordinatorError::ReadAtAny => about("read at the level one, or a higher one"),
             CoordinatorError::Unavailable { need, alive, replicas } => Problem {
@@ -220,19 +219,6 @@ impl From<coordinator::Applied> for Applied {
     }
 }
 
-impl From<kula_operator::RemovalError> for Problem {
-    fn from(error: kula_operator::RemovalError) -> Self {
-        match error {
-            kula_operator::RemovalError::Absent(it) => Problem::new(it.code(), it.to_string(), it.next())
-                .applied(Applied::No)
-                .fact("need", it.need)
-                .fact("answered", it.reached)
-                .retry(),
-            kula_operator::RemovalError::Other(error) => error.into(),
-        }
-    }
-}
-
 impl From<OperatorError> for Problem {
     fn from(error: OperatorError) -> Self {
         let (code, detail) = (error.code(), error.to_string());
@@ -277,6 +263,9 @@ impl From<OperatorError> for Problem {
                 about("kula plan --help: plans such a change; kula plan show: what it would move")
             }
             OperatorError::WaitingForRing { sentence } => Refusal::Waiting { sentence }.into(),
+            OperatorError::Absent(it) => {
+                about(&it.next()).applied(Applied::No).fact("need", it.need).fact("answered", it.reached).retry()
+            }
             OperatorError::NoRingMajority { need, answered, may_have_changed } => {
                 let applied = if may_have_changed { Applied::Unknown } else { Applied::No };
                 about("kula status: which members are down; ask again when they are back")

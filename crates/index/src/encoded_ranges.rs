@@ -1,4 +1,4 @@
-//! The form of a search for terms on the wire and in the released API, which have only a list of ranges.
+//! The form of a search for terms on the wire, which has only a list of ranges.
 //!
 //! The first byte of a term tells a view from an index, and ranges with swapped ends ask for descending order.
 

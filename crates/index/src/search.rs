@@ -15,9 +15,9 @@ pub type TermRange = Range<Vec<u8>>;
 pub struct IndexQuery {
     pub index: IndexId,
     pub sought: Sought,
-    /// The rows that the caller can use, so that a search for terms or vectors may leave the others out. Needs cluster format 6.
+    /// The rows that the caller can use, so that a search for terms or vectors may leave the others out.
     pub among: Option<RowSet>,
-    /// The coordinator's time, so that a search may leave out values that have expired. Needs cluster format 6.
+    /// The coordinator's time, so that a search may leave out values that have expired.
     pub now: Option<Timestamp>,
 }
 
@@ -43,7 +43,7 @@ pub enum Sought {
     /// The rows nearest to a vector, which has the bytes of CQL. Each candidate is a key of `Nearest::into_keys`.
     Nearest(Vec<u8>),
     /// The rows with a term in one of the ranges, as one key of `RowList::into_key`. For an index of vectors the ranges are
-    /// keys of `Place`s in one partition. Needs cluster format 6.
+    /// keys of `Place`s in one partition.
     Fingerprints(Vec<TermRange>),
 }
 

@@ -11,10 +11,10 @@ fn index(ty: Type, analyzer: Analyzer) -> Index {
     Index { id: IndexId(1), source: Source::Regular(ColumnId(5)), ty, part: Part::Whole, form: Form::Terms(analyzer) }
 }
 
-fn finds(index: &Index, search: &Search, value: &[u8]) -> bool {
+fn finds(index: &Index, search: &IndexQuery, value: &[u8]) -> bool {
     let cell = Cell::put(Key::delete_at(Timestamp::MIN), None, value.to_vec().into());
     let (row, mut is_found) = (Row::of_cell(CellId::simple(ColumnId(5)), cell), false);
-    let Wanted::Terms(ranges) = &search.wanted else { panic!("{search:?}") };
+    let Sought::Terms(ranges) = &search.sought else { panic!("{search:?}") };
     let entry = Entry { key: b"key", row: Some(b""), cells: Cells::Decoded(&row) };
     index.extract(entry, &mut Vec::new(), |term| {
         assert!(term.len() <= limits::TERM_PREFIX_BYTES + 8);
@@ -44,12 +44,12 @@ proptest! {
     #[test]
     fn a_search_finds_every_matching_text(value in text(), other in text(), from in bound(), to in bound()) {
         let index = index(Type::TEXT, Analyzer::default());
-        let is_found = |search: Search| finds(&index, &search, value.as_bytes());
-        prop_assert_eq!(is_found(index.one_of([other.as_bytes()].into_iter())), value == other);
-        let in_range = is_found(index.between(from.as_ref().map(String::as_bytes), to.as_ref().map(String::as_bytes)));
+        let is_found = |search: IndexQuery| finds(&index, &search, value.as_bytes());
+        prop_assert_eq!(is_found(index.query_one_of([other.as_bytes()].into_iter())), value == other);
+        let in_range = is_found(index.query_between(from.as_ref().map(String::as_bytes), to.as_ref().map(String::as_bytes)));
         let is_within = (from, to).contains(&value);
         prop_assert!(in_range == is_within || (in_range && value.len() > 100));
-        prop_assert!(other.is_empty() || !value.starts_with(&other) || is_found(index.with_prefix(other.as_bytes())));
+        prop_assert!(other.is_empty() || !value.starts_with(&other) || is_found(index.query_prefix(other.as_bytes())));
     }
 
     #[test]
@@ -98,8 +98,8 @@ fn a_decimal_without_a_sortable_form_is_a_candidate_of_every_search() {
     let index = index(Native::Decimal.into(), Analyzer::default());
     let huge = Decimal { scale: i32::MIN, ..format!("1{}", "0".repeat(100)).parse::<Decimal>().unwrap() }.to_bytes();
     let one = "1".parse::<Decimal>().unwrap().to_bytes();
-    assert!(finds(&index, &index.between(Bound::Excluded(&one), Bound::Unbounded), &huge));
-    assert!(finds(&index, &index.between(Bound::Unbounded, Bound::Excluded(&huge)), &one));
+    assert!(finds(&index, &index.query_between(Bound::Excluded(&one), Bound::Unbounded), &huge));
+    assert!(finds(&index, &index.query_between(Bound::Unbounded, Bound::Excluded(&huge)), &one));
 }
 
 #[test]
@@ -112,7 +112,7 @@ fn an_analyzer_makes_spellings_equal() {
     );
     assert!(all.apply("ΟΔΟΣΑ".as_bytes()).starts_with(&all.apply("ΟΔΟΣ".as_bytes())));
     let index = index(Type::TEXT, all);
-    assert!(finds(&index, &index.with_prefix(b"STRAS"), "Straße".as_bytes()));
+    assert!(finds(&index, &index.query_prefix(b"STRAS"), "Straße".as_bytes()));
 }
 
 #[test]

@@ -67,7 +67,7 @@ impl KeyValues {
 
     /// As `write`.
     pub fn serial(&self, request: SerialRequest) {
-        let Some(paxos) = &self.paxos else { return request.reply.send(Err(CoordinatorError::NotFinalized.into())) };
+        let Some(paxos) = &self.paxos else { return request.reply.send(Err(CoordinatorError::Stopping.into())) };
         if let Some(decide) = self.translate(|translator| translator.serial(request)) {
             paxos.decide(decide);
         }

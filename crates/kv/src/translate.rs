@@ -340,6 +340,7 @@ mod tests {
             transfer: None,
             owned_since: Vec::new(),
             format: kula_placement::form::FORMAT_NEWEST,
+            is_converted: false,
         })
         .unwrap()
     }

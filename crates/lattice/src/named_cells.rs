@@ -119,7 +119,7 @@ impl Columns {
         NamedCells { since, ..self.named().clone() }.into()
     }
 
-    /// Whether `above` can make these columns. Nodes before cluster format 7 know no others.
+    /// Whether `above` can make these columns.
     pub fn are_whole_columns(&self) -> bool {
         let NamedCells { ranges, other_cells_max, since, .. } = self.named();
         let is_whole = |range: &CellRange| range.first.path.is_empty() && range.last_path.is_none();

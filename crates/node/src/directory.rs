@@ -36,21 +36,13 @@ pub(crate) fn open_state_files(
     config: &Config,
     me: RingNode,
     storage: &mut OpenedStorage,
-    accept_loss: bool,
+    options: &StartOptions,
 ) -> Result<StateFiles, StartError> {
-    let disk = &*base.disk;
+    let (disk, accept_loss) = (&*base.disk, options.accept_loss);
     // The first ring binds the directory, so this is read before it.
     let is_bound = storage.identity().cluster.is_some();
     let drawn = kula_ring::draw(&*base.entropy)?;
     let (ring, schema) = found_cluster(config, me.clone(), drawn.clone(), disk, storage, accept_loss)?;
-    crate::encryption::check_format(disk, &ring)?;
-    if ring.has_epochs() {
-        // A seal makes the shards flush at once, before any actor could tell them the format.
-        storage.engine.shards.iter_mut().for_each(kula_storage::engine::Shard::use_newest_format);
-    } else if !ring.is_none() && !storage.leave_out_stripes()? && storage.engine.sharding.is_striped() {
-        slog::warn!(base.log_of("node"), "this directory has data in stripes, so the node can go back to an earlier release only by being replaced";
-            "event" => "stripes_kept");
-    }
     let accepts_alone = accept_loss && (ring.nodes.len() == 1 || storage.identity().cluster.is_none());
     let incomplete = open_incomplete(disk, accepts_alone, storage)?;
     base.clock.set_members(ring.nodes.iter().map(|node| node.id).filter(|node| *node != me.id));
@@ -66,6 +58,7 @@ pub(crate) fn open_state_files(
         expect: config.join.expect,
         partitions: config.join.first_partitions(),
         is_bound,
+        format_max: options.first_format.unwrap_or(kula_placement::form::FORMAT_NEWEST),
     };
     let control = ControlParts { ring, schema, me, join, drawn, hlc: storage.hlc.clone() };
     let repair = RepairState { incomplete, accepts_alone, has_lost_only_records: storage.replay.has_lost_only_records };
@@ -79,6 +72,7 @@ pub(crate) fn open_storage(
     world: &World,
 ) -> Result<OpenedStorage, StartError> {
     let World { disk, clock, .. } = world;
+    kula_upgrade::refuse_old(&**disk)?;
     let loss = if options.accept_loss { Loss::Accept } else { Loss::Refuse };
     let was_whole = options.accept_loss && kula_repair::incomplete::load(&**disk).is_ok_and(|it| it.is_empty());
     if options.accept_loss {

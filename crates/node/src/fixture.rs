@@ -28,6 +28,7 @@ pub(crate) fn ring(format: u8) -> Ring {
         transfer: None,
         owned_since: Vec::new(),
         format,
+        is_converted: false,
     })
     .unwrap()
 }

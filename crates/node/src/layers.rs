@@ -237,7 +237,13 @@ impl ControlParts {
     pub fn of_member(me: RingNode, ring: Ring, schema: Schema, hlc: Arc<Hlc>) -> ControlParts {
         ControlParts {
             me,
-            join: Join { seeds: Vec::new(), expect: None, partitions: ring.partitions, is_bound: false },
+            join: Join {
+                seeds: Vec::new(),
+                expect: None,
+                partitions: ring.partitions,
+                is_bound: false,
+                format_max: kula_placement::form::FORMAT_NEWEST,
+            },
             drawn: FoundingRandoms { cluster: ring.cluster, context_secret: ring.context_key().secret },
             ring,
             schema,
@@ -726,7 +732,7 @@ pub fn feeds(
         replicas: data.replicas.clone(),
         handoff,
     };
-    let feeds = base.feeds.get_or_init(|| kula_feed::Feeds::of_node(node, coordinators)).clone();
+    let feeds = base.feeds.get_or_init(|| kula_feed::Feeds::new(node, coordinators)).clone();
     base.add([kula_feed::spawn(&feeds, base.talking.clone())]);
     feeds
 }

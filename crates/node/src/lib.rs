@@ -30,6 +30,7 @@ mod writable;
 
 /// The policy of an added actor, which the command line simulates without a node.
 pub use kula_autoscale as autoscale;
+pub use kula_upgrade::Outcome as Converted;
 pub use port::Port;
 pub use start::StartError;
 pub use wiring::{Assembled, StartOptions, assemble};
@@ -39,19 +40,16 @@ use config::{Layers as ConfigLayers, Loaded, load};
 use descriptors::Connections;
 use kula_clock::Clock;
 use kula_http::{HttpConfig, NodeHandles};
-use kula_placement::Ring;
 pub use kula_resources::freed::collect_with as collect_freed_with;
-use kula_ring::{JoinHandle, Removed, RingHandle};
+use kula_ring::{JoinHandle, Removed};
 use kula_types::span::millis;
 use signals::Stop;
-use std::{net::SocketAddr, time::Duration};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+pub use vitals::watch_memory;
 use vitals::{ServiceManager, Vitals};
-pub use vitals::{on_short_memory, watch_memory};
 
 /// Interval at which a node looks whether it still belongs to the ring.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Interval at which a new node looks for its first ring. Far shorter than a transfer takes to send the first row.
-const FIRST_RING_LOOK_EVERY: Duration = Duration::from_millis(20);
 
 /// Runs a node until SIGTERM, SIGINT or a fatal error.
 pub fn run(layers: &ConfigLayers, options: &StartOptions) -> Result<(), StartError> {
@@ -73,12 +71,20 @@ pub fn run(layers: &ConfigLayers, options: &StartOptions) -> Result<(), StartErr
         descriptors::raise(&loaded.config, loaded.http_connections_max(), &actor_log(&logging.log, "node"))?;
     let system = actix_rt::System::new();
     let stop = signals::watch(actor_log(&logging.log, "node"), logging.last_words()).map_err(StartError::Signals)?;
-    // A second start must not wait for a key service, because a signal no longer ends it at once.
-    let mut keys = None;
-    while system.block_on(until_stopped(&loaded, options, connections, &stop, &logging, &mut keys))?
-        == Ended::StartsAgain
-    {}
-    Ok(())
+    system.block_on(until_stopped(&loaded, options, connections, &stop, &logging))
+}
+
+/// Converts the data directory of a stopped node, as `kula_upgrade::convert` does.
+pub fn convert(config: &config::Config) -> Result<kula_upgrade::Outcome, StartError> {
+    // Opening the directory would create it.
+    if !config.node.data.is_dir() {
+        return Ok(kula_upgrade::Outcome::NoNode);
+    }
+    writable::check_as_owner(&config.node.data)?;
+    let plain = kula_disk::OsDisk::open_or_create(&config.node.data).map_err(StartError::Directory)?;
+    // A key that is meant for `kula encrypt` afterwards is no obstacle.
+    let disk = encryption::examine(Arc::new(plain), &encryption::MasterKeys::load(&config.encryption)?, true)?;
+    Ok(kula_upgrade::convert(&*disk)?)
 }
 
 /// The errors with which `run` would refuse valid settings on this machine, before it opens a port or the directory.
@@ -97,21 +103,13 @@ pub fn obstacles(loaded: &Loaded, insecure: bool) -> Vec<StartError> {
     .collect()
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Ended {
-    Stopped,
-    /// The cluster has an older format than the new directory, which the next start adapts.
-    StartsAgain,
-}
-
 async fn until_stopped(
     loaded: &Loaded,
     options: &StartOptions,
     connections: Connections,
     asked_to_stop: &Stop,
     logging: &logging::Logging,
-    keys: &mut Option<encryption::MasterKeys>,
-) -> Result<Ended, StartError> {
+) -> Result<(), StartError> {
     let (config, log) = (&loaded.config, &logging.log);
     writable::check(&config.node.data)?;
     let world = World::without_keys(config)?;
@@ -134,11 +132,7 @@ async fn until_stopped(
     let memory = loaded.memory();
     let server = kula_http::open_within(&http, &memory, world.clock.clone(), actor_log(log, "http"))?;
     Port::Cql.check(config, &*world.net).await?;
-    let keys = match keys {
-        Some(keys) => keys,
-        None => keys.insert(wait_for_keys(&config.encryption, &actor_log(log, "node"))?),
-    };
-    let world = world.with_keys(config, keys)?;
+    let world = world.with_keys(config, &wait_for_keys(&config.encryption, &actor_log(log, "node"))?)?;
     let disk = world.disk.clone();
     if !config.encryption.key.expose().is_empty() && disk.master_key_id().is_none() {
         slog::warn!(actor_log(log, "node"), "the data directory is not encrypted, which encryption.allow_plain permits"; "event" => "not_encrypted");
@@ -181,7 +175,7 @@ async fn until_stopped(
     let (address, cql_port) = (server.address, assembled.cql_port);
     let (readiness, clock, ring) = (assembled.readiness.clone(), assembled.clock.clone(), assembled.ring.load());
     let scheme = if options.tls.is_some() { "https" } else { "http" };
-    let (master_key, newest_ring) = (disk.master_key_id(), assembled.ring.clone());
+    let master_key = disk.master_key_id();
     let started = || {
         let state = match clock.settles_in() {
             _ if ring.version == 0 => "waiting for a ring".to_string(),
@@ -193,22 +187,12 @@ async fn until_stopped(
             "data" => config.node.data.display().to_string(), "cluster" => &ring.name, "ring" => ring.version,
             "master_key" => master_key.map(|id| id.to_string()), "cql_port" => cql_port, "took_ms" => millis(clock.mono().0));
     };
-    let (membership, peers) = (assembled.join.clone(), assembled.operator.parts().gossip.membership());
-    let check_encryption = |ring: &Ring| encryption::check_cluster(&*disk, ring, &peers.load());
-    let too_early = std::cell::OnceCell::new();
+    let membership = assembled.join.clone();
     let (registry, operator, events) = (assembled.registry.clone(), assembled.operator.clone(), logging.events.clone());
     kula_operator::watch_process(&operator, vitals::process_use);
     let vitals = Vitals { registry, disk: disk.clone(), operator, events, manager: ServiceManager::of_environment() };
-    let (has_new_stripes, how) = (assembled.has_new_stripes, std::cell::Cell::new(Ended::Stopped));
     let stop = async {
         tokio::select! {
-            unfit = unfit_cluster(&newest_ring, has_new_stripes, check_encryption) => match unfit {
-                Unfit::Refused(refusal) => drop(too_early.set(refusal)),
-                Unfit::BeforeStripes => {
-                    slog::info!(actor_log(log, "node"), "starts again, because the cluster's upgrade is not finalized"; "event" => "starts_again");
-                    how.set(Ended::StartsAgain);
-                }
-            },
             never = vitals.report() => match never {},
             never = vitals.operator.take_samples() => match never {},
             () = asked_to_stop.asked() => {}
@@ -216,13 +200,10 @@ async fn until_stopped(
         }
         slog::info!(actor_log(log, "node"), "stopping: requests under way are finished"; "event" => "stopping");
         readiness.set_stopping();
-        if how.get() == Ended::Stopped {
-            vitals.manager.notify("STOPPING=1");
-        }
+        vitals.manager.notify("STOPPING=1");
         tokio::join!(server.stop(), rpc.stop());
     };
     let ended = assembled.supervise(started, stop).await;
-    let ended = ended.and_then(|()| too_early.into_inner().map_or(Ok(()), |refusal| Err(refusal.into())));
     let ended = match membership.load().removed {
         // Everything of this node's is with others, so this is how it should end.
         Some(Removed { has_left: false, version }) => ended.and(Err(StartError::Removed { version })),
@@ -234,7 +215,7 @@ async fn until_stopped(
             slog::crit!(actor_log(log, "node"), "the node ends: {}", error; "event" => "failed", "code" => error.code())
         }
     }
-    ended.map(|()| how.get())
+    ended
 }
 
 /// The master keys. The log and `systemctl status` say for which command the node waits.
@@ -257,30 +238,6 @@ fn wait_for_keys(
         manager.notify("STATUS=");
     }
     Ok(keys?)
-}
-
-/// The reason why a node's directory does not fit the cluster that it finds.
-enum Unfit<E> {
-    Refused(E),
-    /// The first ring has a format from before stripes.
-    BeforeStripes,
-}
-
-/// Repeats `check` up to the node's first ring, and never ends if that ring fits.
-async fn unfit_cluster<E>(
-    ring: &RingHandle,
-    has_new_stripes: bool,
-    check: impl Fn(&Ring) -> Result<(), E>,
-) -> Unfit<E> {
-    let has_epochs = loop {
-        let ring = ring.load();
-        match check(&ring) {
-            Err(refusal) => return Unfit::Refused(refusal),
-            Ok(()) if ring.is_none() => tokio::time::sleep(FIRST_RING_LOOK_EVERY).await,
-            Ok(()) => break ring.has_epochs(),
-        }
-    };
-    if has_new_stripes && !has_epochs { Unfit::BeforeStripes } else { std::future::pending().await }
 }
 
 /// Ends once the members have removed this node from the ring.

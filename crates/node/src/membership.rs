@@ -32,10 +32,6 @@ const MAILBOX: usize = 256;
 pub(crate) struct MembershipActor {
     parts: Parts,
     member_tracker: MemberTracker,
-    /// Whether the shards were told so.
-    is_format_newest: bool,
-    /// Whether the shards, transport and gossip were told of cluster format 6.
-    has_format_6: bool,
     records_shards: bool,
     /// Whether a timer is set that checks again if the node is ready.
     is_settling: bool,
@@ -70,8 +66,6 @@ pub(crate) fn spawn(parts: Parts, thread: ActorThread, registry: &Registry) -> (
         member_tracker: MemberTracker::default(),
         is_settling: false,
         lacked_ring: false,
-        is_format_newest: false,
-        has_format_6: false,
         records_shards: false,
     })
 }
@@ -80,14 +74,6 @@ impl MembershipActor {
     fn look(&mut self, ctx: &mut KulaContext<Self>) {
         assert!(!buggify(Site::MembershipPanics), "a planted panic");
         let ring = self.parts.ring.load();
-        if ring.has_epochs() && !std::mem::replace(&mut self.is_format_newest, true) {
-            self.parts.replicas.use_newest_format();
-        }
-        if ring.forgets_history() && !std::mem::replace(&mut self.has_format_6, true) {
-            self.parts.replicas.append_to_manifests();
-            self.parts.peers.allow_rests();
-            self.parts.gossip.allow_summaries();
-        }
         if ring.records_shards() && !std::mem::replace(&mut self.records_shards, true) {
             // Fails only while the node is stopping.
             drop(self.parts.identity.tell_forced(RecordShards));

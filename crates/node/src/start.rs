@@ -10,6 +10,7 @@ use kula_operator::codes::{self, Code};
 use kula_ring::RingError;
 use kula_storage::StorageError;
 use kula_tls::CertificateError;
+use kula_upgrade::UpgradeError;
 use std::{
     io,
     net::{IpAddr, SocketAddr},
@@ -35,6 +36,8 @@ pub enum StartError {
     Directory(#[source] DiskError),
     #[error("user {user} cannot write to the data directory {}: {source}", directory.display())]
     Unwritable { directory: std::path::PathBuf, user: u32, source: io::Error },
+    #[error("the files in {} belong to user {owner}, who could not read those that user {user} writes", directory.display())]
+    OtherOwner { directory: std::path::PathBuf, owner: u32, user: u32 },
     #[error("audit.directory {} cannot be used: {why}", directory.display())]
     AuditDirectory { directory: std::path::PathBuf, why: String },
     #[error(transparent)]
@@ -65,6 +68,16 @@ pub enum StartError {
     Ended(#[from] Escalation),
 }
 
+impl From<UpgradeError> for StartError {
+    fn from(error: UpgradeError) -> StartError {
+        match error {
+            UpgradeError::Storage(error) => error.into(),
+            UpgradeError::Ring(error) => error.into(),
+            UpgradeError::Catalog(error) => error.into(),
+        }
+    }
+}
+
 impl StartError {
     /// The code that `kula explain` knows.
     pub fn code(&self) -> &'static str {
@@ -82,7 +95,9 @@ impl StartError {
             StartError::Certificate(error) => *codes::find(error.code()).unwrap_or(&codes::CERTIFICATE_FILE),
             StartError::NoAddress { .. } => codes::ADDRESS_UNUSABLE,
             StartError::Descriptors { .. } => codes::TOO_FEW_FILES,
-            StartError::Directory(_) | StartError::Unwritable { .. } => codes::DIRECTORY_UNUSABLE,
+            StartError::Directory(_) | StartError::Unwritable { .. } | StartError::OtherOwner { .. } => {
+                codes::DIRECTORY_UNUSABLE
+            }
             StartError::AuditDirectory { .. } => codes::CONFIG_BAD_VALUE,
             StartError::Encryption(error) => error.page(),
             StartError::Storage(error) => of_storage(error),
@@ -146,6 +161,11 @@ impl StartError {
             }
             StartError::Descriptors { .. } => "allow the process at least 4,096: ulimit -n 4096".into(),
             StartError::Directory(DiskError::NotADirectory { .. }) => "give the node a directory: --data DIR".into(),
+            StartError::Ring(RingError::TooOld { .. }) => {
+                "upgrade the cluster to 0.5.0 and run kula upgrade finalize there; or stop all nodes, and run kula upgrade convert on each. \
+                 If a conversion was interrupted, only running it again helps"
+                    .into()
+            }
             StartError::Storage(StorageError::Locked) => {
                 "use that node, or give this one a directory of its own: --data DIR".into()
             }
@@ -169,6 +189,7 @@ impl StartError {
             StartError::Unwritable { user, .. } => {
                 format!("give it to that user with chown -R {user}, or name another directory: --data DIR")
             }
+            StartError::OtherOwner { owner, .. } => format!("run the command as that user: sudo -u '#{owner}' kula .."),
             StartError::Ended(_) => "read the last lines of the log; a start replays what was acknowledged".into(),
             _ if self.code() == codes::DIRECTORY_UNUSABLE.code => {
                 "check that the directory exists, is writable and has room, and that enough descriptors are allowed: ulimit -n"
@@ -225,6 +246,7 @@ fn of_ring(error: &RingError) -> Code {
             codes::DIRECTORY_OF_ANOTHER_CLUSTER
         }
         RingError::OtherPartitioner { .. } => codes::CONFIG_BAD_VALUE,
+        RingError::TooOld { .. } => codes::DIRECTORY_TOO_OLD,
         RingError::Missing { .. }
         | RingError::BallotsAhead { .. }
         | RingError::Malformed(_)

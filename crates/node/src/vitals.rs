@@ -31,13 +31,8 @@ type MemoryWatcher = Box<dyn Fn(bool, usize) + Send + Sync>;
 
 static ON_SHORT_MEMORY: std::sync::OnceLock<MemoryWatcher> = std::sync::OnceLock::new();
 
-/// Names the function that is told, several times a second, whether the process holds over half of `node.memory`. It is
-/// for the binary, which alone knows its allocator. Only the first call counts.
-pub fn on_short_memory(tell: fn(bool)) {
-    watch_memory(move |is_short, _| tell(is_short));
-}
-
-/// As `on_short_memory`, for a function that also needs the bytes of `node.memory`.
+/// Names the function that is told, several times a second, whether the process holds over half of `node.memory`, and the bytes
+/// of that setting. It is for the binary, which alone knows its allocator. Only the first call counts.
 pub fn watch_memory(tell: impl Fn(bool, usize) + Send + Sync + 'static) {
     ON_SHORT_MEMORY.get_or_init(|| Box::new(tell));
 }

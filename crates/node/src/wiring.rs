@@ -72,6 +72,8 @@ pub struct StartOptions {
     /// Whether to start although acknowledged writes are lost: the commit log is damaged before valid records, or peers
     /// know a later state of the directory.
     pub accept_loss: bool,
+    /// The format of a cluster that this node founds with others; None for the newest. Only simulations set it.
+    pub first_format: Option<u8>,
     /// Most connections of CQL clients. With 0 the CQL port is not opened, as in a node within another program.
     pub cql_connections: usize,
     /// The checked files of `tls.certs`. `run` loads them, before any port is opened.
@@ -111,8 +113,6 @@ pub struct Assembled {
     /// Port for CQL; None if the node does not serve CQL.
     pub cql_port: Option<u16>,
     pub registry: kula_actor::Registry,
-    /// Whether the directory is new and has stripes, which the first ring may not allow yet.
-    pub(crate) has_new_stripes: bool,
     supervisor: Supervisor,
     threads: Threads,
 }
@@ -134,8 +134,7 @@ pub async fn assemble(
     base.registry.usage().statements.set_slow_from(config.log.slow_statement);
     let port = PeerPort::open(config, &*base.net, log).await?;
     let me = port.ring_node(config, identity.node);
-    let files = directory::open_state_files(&base, config, me, &mut storage, options.accept_loss)?;
-    let has_new_stripes = files.control.ring.is_none() && storage.engine.sharding.is_striped();
+    let files = directory::open_state_files(&base, config, me, &mut storage, options)?;
     set_rates(base.registry.rates(), config);
     base.sstables_from = config.streaming.sstables_from;
     let observed = ObserverConfig { mailbox_every: config.log.mailbox_every };
@@ -195,7 +194,6 @@ pub async fn assemble(
         clock,
         cql_port,
         registry,
-        has_new_stripes,
         supervisor,
         threads,
     })

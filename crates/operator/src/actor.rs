@@ -22,10 +22,9 @@ use kula_transport::{Inbound, InboundBatch};
 use kula_wire::{
     Service,
     verbs::{
-        seal::{AskRounds, Rounds},
         status::{
-            AskClients, AskFindings, AskHealing, AskIncomplete, AskLag, AskNewest, AskOverdue, AskPlainBytes,
-            AskSeries, AskSstables, AskUnusedSettings, AskUsage, AskView, IncompleteRanges, Newest, NodeView,
+            AskClients, AskFindings, AskHealing, AskIncomplete, AskLag, AskNewest, AskOverdue, AskSeries, AskSstables,
+            AskUnusedSettings, AskUsage, AskView, IncompleteRanges, Newest, NodeView,
         },
         tasks::{AskSnapshots, AskTasks, RemoveSnapshot, StartTask, SteerTask},
     },
@@ -77,14 +76,6 @@ impl OperatorActor {
             let answered = async move {
                 if let Ok(timestamp) = operator.own_newest(table, limits::NEWEST_TIMEOUT).await {
                     reply.send(Newest { timestamp });
-                }
-            };
-            ctx.spawn(answered.into_actor(self));
-        } else if inbound.read::<AskPlainBytes>().is_ok() {
-            let (operator, reply) = (self.operator.clone(), inbound.reply_of::<AskPlainBytes>());
-            let answered = async move {
-                if let Some(bytes) = operator.own_plain_bytes().await {
-                    reply.send(bytes);
                 }
             };
             ctx.spawn(answered.into_actor(self));
@@ -145,8 +136,6 @@ impl OperatorActor {
         } else if inbound.read::<AskIncomplete>().is_ok() {
             let ranges = self.operator.parts().repair.incomplete.load();
             inbound.reply_of::<AskIncomplete>().send(IncompleteRanges::clone(&ranges));
-        } else if inbound.read::<AskRounds>().is_ok() {
-            inbound.reply_of::<AskRounds>().send(Rounds::clone(&self.operator.parts().repair.rounds.load()));
         } else if inbound.read::<AskView>().is_ok() && self.askers.len() < limits::ASKERS_MAX {
             self.askers.push(inbound.reply_of::<AskView>());
         }

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::time::Duration;
 
-/// Asks for a page of the receiver's files, as JSON. From cluster format 7 on.
+/// Asks for a page of the receiver's files, as JSON.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct AskAudit(pub Search);
 
@@ -55,13 +55,8 @@ impl Operator {
 
     async fn relayed_audit_page(&self, node: NodeId, search: Search, timeout: Duration) -> Result<Blob, Gap> {
         let parts = self.parts();
-        if !parts.ring.load().weighs_roles() {
-            return Err(Gap::Unsupported);
-        }
         let mut answers = parts.peers.ask_all([node], &AskAudit(search), parts.clock.mono().after(timeout)).await;
-        // At this format every node knows the verb, so a dropped question means that the connection broke.
-        let gap = |error| if Gap::of(error) == Gap::Unreachable { Gap::Unreachable } else { Gap::Silent };
-        answers.remove(&node).ok_or(Gap::Silent)?.map_err(gap)
+        answers.remove(&node).ok_or(Gap::Silent)?.map_err(Gap::of)
     }
 
     pub(crate) async fn own_audit_page(&self, search: Search) -> Blob {

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The table and the index id of each view that a node has built.
 pub type BuiltViews = BTreeSet<(TableId, u64)>;
 
-/// Asks for the receiver's `BuiltViews`, as JSON. From cluster format 6 on.
+/// Asks for the receiver's `BuiltViews`, as JSON.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct AskBuiltViews;
 
@@ -27,7 +27,7 @@ impl Operator {
     /// By the member's name. One that is down is left out, so that no program waits for it; one that is slow to answer
     /// has no view yet.
     pub async fn built_views(&self) -> Result<BTreeMap<String, BuiltViews>, OperatorError> {
-        let Answers { given, missing } = self.gather_from_format_6(self.own_built_views().await?, &AskBuiltViews).await;
+        let Answers { given, missing } = self.gather_apart(self.own_built_views().await?, &AskBuiltViews).await;
         let slow = missing.into_iter().filter(|member| matches!(member.gap, Gap::Silent | Gap::Busy));
         Ok(given.into_iter().chain(slow.map(|Missing { name, .. }| (name, BuiltViews::new()))).collect())
     }

@@ -18,7 +18,6 @@ pub const fn of_coordinator(error: &CoordinatorError) -> &'static Code {
         CoordinatorError::TimestampUnit(_) => &TIMESTAMP_UNIT,
         CoordinatorError::LevelNotAllowed { .. } => &CONSISTENCY_LEVEL,
         CoordinatorError::IdempotencyKeyNotKept { .. } => &CONSISTENCY_LEVEL,
-        CoordinatorError::NotFinalized => &CONDITIONAL_WRITE,
         CoordinatorError::ReadAtAny => &CONSISTENCY_LEVEL,
         CoordinatorError::Unavailable { .. } => &UNAVAILABLE,
         CoordinatorError::ClockLease => &CLOCK_LEASE,

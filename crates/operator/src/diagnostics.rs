@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::sync::Semaphore;
 
-/// Asks for the receiver's document, as JSON. From cluster format 6 on.
+/// Asks for the receiver's document, as JSON.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct AskDiagnostics;
 
@@ -53,15 +53,10 @@ impl Operator {
 
     async fn relayed_diagnostics(&self, node: NodeId) -> Result<Blob, Gap> {
         let parts = self.parts();
-        if !parts.ring.load().forgets_history() {
-            return Err(Gap::Unsupported);
-        }
         let _place = self.sources.diagnostics.0.try_acquire().map_err(|_| Gap::Busy)?;
         let deadline = parts.clock.mono().after(limits::DIAGNOSTICS_TIMEOUT);
         let mut answers = parts.peers.ask_all([node], &AskDiagnostics, deadline).await;
-        // At this format every node knows the verb, so a dropped question means that the connection broke.
-        let gap = |error| if Gap::of(error) == Gap::Unreachable { Gap::Unreachable } else { Gap::Silent };
-        answers.remove(&node).ok_or(Gap::Silent)?.map_err(gap)
+        answers.remove(&node).ok_or(Gap::Silent)?.map_err(Gap::of)
     }
 
     pub(crate) async fn own_diagnostics(&self) -> Blob {

@@ -71,6 +71,8 @@ pub enum OperatorError {
         if *may_have_changed { "; whether it was made is unknown" } else { "; the majority is missing" }
     )]
     NoRingMajority { need: usize, answered: usize, may_have_changed: bool },
+    #[error(transparent)]
+    Absent(crate::Absent),
     /// Too few members have taken part in a change of the schema.
     #[error("a change of the schema needs {need} of the members, and {answered} took part")]
     NoSchemaMajority { need: usize, answered: usize },
@@ -133,6 +135,7 @@ impl OperatorError {
             OperatorError::MovesData { .. } => &codes::MOVES_DATA,
             OperatorError::WaitingForRing { .. } => &codes::WAITING_FOR_RING,
             OperatorError::NoRingMajority { .. } => &codes::NO_RING_MAJORITY,
+            OperatorError::Absent(_) => &codes::MINORITY,
             OperatorError::NoSchemaMajority { .. } => &codes::NO_SCHEMA_MAJORITY,
             OperatorError::RingContested => &codes::RING_CONTESTED,
             OperatorError::NotEverywhere { .. } => &codes::NOT_EVERYWHERE,
@@ -277,6 +280,7 @@ pub(crate) fn of_ring(error: &RingError) -> OperatorError {
         | RingError::Malformed(_)
         | RingError::Invalid(_)
         | RingError::BallotsAhead { .. }
+        | RingError::TooOld { .. }
         | RingError::Entropy => OperatorError::Internal { what: error.to_string() },
     }
 }

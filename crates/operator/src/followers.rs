@@ -1,6 +1,6 @@
 //! The part of a status about those who follow the cluster's writes: the archive, and the open change feeds.
 //!
-//! A follower talks to one node, so a status asks every member. Before cluster format 6, a node knows only its own.
+//! A follower talks to one node, so a status asks every member.
 
 use crate::{Operator, by_number, codes, limits};
 use kula_clock::Clock;
@@ -12,7 +12,7 @@ use kula_wire::{Blob, Lane, Verb};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 
-/// Asks for the receiver's `NodeFollowers`, as JSON. From cluster format 6 on.
+/// Asks for the receiver's `NodeFollowers`, as JSON.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct AskFollowers;
 
@@ -125,22 +125,14 @@ impl Followers {
 impl Operator {
     pub(crate) async fn followers(&self) -> Followers {
         let (parts, ring) = (self.parts(), self.parts().ring.load());
-        let answers = match ring.forgets_history() {
-            true => self.ask_members(&AskFollowers, limits::VIEW_TIMEOUT).await,
-            false => Default::default(),
-        };
+        let answers = self.ask_members(&AskFollowers, limits::VIEW_TIMEOUT).await;
         let others = ring.nodes.iter().filter(|node| node.id != parts.me).map(|node| {
             let answer = answers.get(&node.id).and_then(|answer| answer.as_ref().ok());
             (node.name.clone(), answer.and_then(|json| serde_json::from_slice(&json.0).ok()))
         });
         let members = others.chain([(self.node_name().to_owned(), Some(self.sources.followers()))]).collect();
         let ms = |time: Timestamp| time.micros() / 1_000;
-        let mut followers = Followers::of(members, parts.schema.load().archive_since().map(ms), ms(parts.clock.wall()));
-        if let Some(archive) = &mut followers.archive {
-            // The follower may report to a member that was not asked.
-            archive.is_old &= ring.forgets_history() || ring.nodes.len() == 1;
-        }
-        followers
+        Followers::of(members, parts.schema.load().archive_since().map(ms), ms(parts.clock.wall()))
     }
 }
 

@@ -13,8 +13,6 @@ pub(crate) enum Gap {
     Unreachable,
     /// No answer came in time, or it cannot be read.
     Silent,
-    /// The member dropped the question, as releases do that do not know it.
-    Unsupported,
     /// The member, or this node, is at its bound for such questions.
     Busy,
 }
@@ -41,8 +39,9 @@ impl Gap {
     pub fn of(error: TransportError) -> Gap {
         match error {
             TransportError::NotConnected => Gap::Unreachable,
-            TransportError::UnknownVerb { .. } | TransportError::Lost => Gap::Unsupported,
-            TransportError::Overloaded(_)
+            TransportError::UnknownVerb { .. }
+            | TransportError::Lost
+            | TransportError::Overloaded(_)
             | TransportError::Expired
             | TransportError::TooLarge { .. }
             | TransportError::TimedOut
@@ -65,24 +64,12 @@ impl Operator {
         all
     }
 
-    /// As `gather`, for a verb that is sent only from cluster format 6 on.
-    pub(crate) async fn gather_from_format_6<T: DeserializeOwned>(
-        &self,
-        own: T,
-        ask: &impl Verb<Answer = Blob>,
-    ) -> Answers<T> {
-        let (ring, mut answers) = (self.parts().ring.load(), Answers { given: Vec::new(), missing: Vec::new() });
-        if !ring.forgets_history() {
-            let others = ring.nodes.iter().filter(|node| node.id != self.parts().me);
-            answers.missing.extend(others.map(|node| Missing { name: node.name.clone(), gap: Gap::Unsupported }));
-            answers.given.push((self.node_name().into(), own));
-            return answers;
-        }
+    /// As `gather`, with the members that gave no answer apart.
+    pub(crate) async fn gather_apart<T: DeserializeOwned>(&self, own: T, ask: &impl Verb<Answer = Blob>) -> Answers<T> {
+        let mut answers = Answers { given: Vec::new(), missing: Vec::new() };
         for Gathered { name, answer } in self.gather(own, ask).await {
             match answer {
                 Ok(answer) => answers.given.push((name, answer)),
-                // At this format every node knows the verb, so a dropped question means that the connection broke.
-                Err(Gap::Unsupported) => answers.missing.push(Missing { name, gap: Gap::Silent }),
                 Err(gap) => answers.missing.push(Missing { name, gap }),
             }
         }

@@ -34,7 +34,6 @@ mod plan_losses;
 mod progress;
 pub mod queries;
 mod readiness;
-mod released;
 mod removals;
 pub mod samples;
 mod schema_changes;
@@ -74,7 +73,7 @@ pub use kula_storage::TableSize;
 pub use operator::{Operator, OperatorParts, ReplicaCell};
 pub use plan::{CommitPlan, PlanChange, PlanView, RecoverRing};
 pub use readiness::{Readiness, Stage};
-pub use removals::{Absent, RemovalError};
+pub use removals::Absent;
 pub use schema_changes::Catalog;
 pub use settings::{ClusterSettings, ComparedSetting};
 pub use sources::{
@@ -88,12 +87,10 @@ pub use table_sizes::{IndexView, IndexedTableView};
 pub use tasks::{
     MissingNode, SnapshotView, Snapshots, StartTask, StartedTask, TaskControl, TaskOutcome, TaskView, Tasks,
 };
-pub use tombstone::{TombstoneView, TombstoneWithSeal};
+pub use tombstone::TombstoneView;
 pub use upgrade::{NodeFormat, UpgradePlan, UpgradeView};
 pub use verdict::Level;
 
-/// A change for `Operator::change_schema`.
-pub use kula_catalog::Change as SchemaCommand;
 /// The actions of `POST /v1/tasks/{task}/..`.
 pub use kula_wire::verbs::tasks::Steer;
 pub use stored::shown_cell;

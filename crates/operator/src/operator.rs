@@ -2,7 +2,7 @@
 //! and other nodes with a deadline, and passes commands to the catalog.
 
 use crate::{
-    CommandDone, OperatorError, Readiness, RemovalError,
+    CommandDone, OperatorError, Readiness,
     commands::{AlterKeyspace, AlterTable, CreateKeyspace, CreateTable, check_may_be_dropped, check_not_reserved},
     limits,
     samples::SampleLog,
@@ -240,7 +240,7 @@ impl Operator {
                 crate::certificates::warnings(&membership, now),
                 crate::client_clocks::warnings(&membership, parts.clock.wall()),
                 Vec::from_iter(overdue),
-                schema.warnings(kula_catalog::limits::defined_bytes_max(&ring)),
+                schema.warnings(kula_catalog::limits::DEFINED_BYTES_MAX),
             ]
             .concat(),
             auto_snapshot_bytes: crate::findings::auto_snapshot_bytes(&ring, &membership),
@@ -553,7 +553,7 @@ impl Operator {
     }
 
     /// Drops a keyspace with its tables. Answers as `create_keyspace`, with a warning if it was forced beside absent members.
-    pub async fn remove_keyspace(&self, keyspace: &str, timeout: Duration) -> Result<Option<String>, RemovalError> {
+    pub async fn remove_keyspace(&self, keyspace: &str, timeout: Duration) -> Result<Option<String>, OperatorError> {
         let name = self.keyspace_name(keyspace)?;
         check_may_be_dropped(&name)?;
         let command = submitting(Command::DropKeyspace { name: name.clone() });
@@ -590,7 +590,7 @@ impl Operator {
         table: &str,
         command: AlterTable,
         timeout: Duration,
-    ) -> Result<TableView, RemovalError> {
+    ) -> Result<TableView, OperatorError> {
         let options = command.checked()?;
         let (keyspace, name) = self.table_name::<Name>(keyspace, table)?;
         check_not_reserved(&keyspace)?;
@@ -607,7 +607,7 @@ impl Operator {
         } else {
             change.await?;
         }
-        Ok(self.table(keyspace.as_str(), table)?)
+        self.table(keyspace.as_str(), table)
     }
 
     /// Drops a table. Answers as `remove_keyspace`.
@@ -616,7 +616,7 @@ impl Operator {
         keyspace: &str,
         table: &str,
         timeout: Duration,
-    ) -> Result<Option<String>, RemovalError> {
+    ) -> Result<Option<String>, OperatorError> {
         let (keyspace, name) = self.table_name::<kula_schema::ShownName>(keyspace, table)?;
         check_may_be_dropped(&keyspace)?;
         let command = submitting(Command::DropTable { keyspace: keyspace.clone(), name: name.clone() });

@@ -1,16 +1,12 @@
 //! Changes of members: planned, shown, committed, aborted (`docs/mechanism/streaming.md`).
 
-use crate::{
-    Operator, OperatorError, error::of_ring, limits, master_keys::has_key, progress::waits_in_words, view::health,
-};
+use crate::{Operator, OperatorError, error::of_ring, limits, progress::waits_in_words, view::health};
 use kula_actor::Reply;
 use kula_gossip::{Membership, PeerView};
-use kula_placement::{
-    KeyspaceSettings, Replication, Ring, RingNode, StagedChange, TokenRange, TransferError, form::allows_encryption,
-};
+use kula_placement::{KeyspaceSettings, Replication, Ring, RingNode, StagedChange, TokenRange, TransferError};
 use kula_ring::{Commit, RingChange, RingError};
 use kula_types::{Name, NodeId};
-use kula_wire::verbs::status::{AskPlainBytes, NodeView};
+use kula_wire::verbs::status::NodeView;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -221,10 +217,9 @@ impl Operator {
             Err(error) => return PlanOutcome { warnings: vec![error.to_string()], ..PlanOutcome::default() },
         };
         let joining = next.transfer.as_ref().map_or(&[][..], |transfer| &transfer.joining);
-        let (views, new, plain) =
-            futures::future::join3(self.member_views(ring), self.views_at(joining), self.plain_bytes(ring)).await;
-        let sent = plain.unwrap_or_else(|| loads(&views));
-        let stored_bytes = needed_room(ring, &next, &loads(&views));
+        let (views, new) = futures::future::join(self.member_views(ring), self.views_at(joining)).await;
+        let sent = loads(&views);
+        let stored_bytes = needed_room(ring, &next, &sent);
         let mut outcome = outcome(ring, &next, &sent, |node| self.is_up(node));
         // The setting is mostly the same on all nodes.
         outcome.keep_to_rate(self.parts().registry.rates().streaming.get().unwrap_or(0));
@@ -232,8 +227,8 @@ impl Operator {
         outcome.small_disks = small_disks(&stored_bytes, free);
         outcome.warnings.extend(outcome.small_disks.iter().cloned());
         let (up, down): (Vec<NodeId>, Vec<NodeId>) = next.voters().into_iter().partition(|node| self.is_up(*node));
-        if !down.is_empty() && next.forgets_history() {
-            let for_votes = self.wait_for_votes(&next, &self.transfer_reports(&next, up).await);
+        if !down.is_empty() {
+            let for_votes = self.wait_for_votes(&next, &self.transfer_reports(up).await);
             outcome.is_blocked |= for_votes.is_some();
             outcome.warnings.extend(for_votes);
         }
@@ -250,28 +245,7 @@ impl Operator {
 
     /// Estimate of what the transfer under way has still to move.
     pub(crate) async fn rest_of_transfer(&self, ring: &Ring) -> PlanOutcome {
-        let sent = match self.plain_bytes(ring).await {
-            Some(plain) => plain,
-            None => self.loads(ring).await,
-        };
-        outcome(ring, ring, &sent, |node| self.is_up(node))
-    }
-
-    /// Uncompressed bytes of data on each member that answers; None from cluster format 7 on, where data moves compressed.
-    async fn plain_bytes(&self, ring: &Ring) -> Option<BTreeMap<NodeId, u64>> {
-        if ring.moves_sstables() {
-            return None;
-        }
-        let others = self.ask_members(&AskPlainBytes, limits::VIEW_TIMEOUT);
-        let (others, own) = futures::future::join(others, self.own_plain_bytes()).await;
-        let others = others.into_iter().filter_map(|(node, answer)| Some((node, answer.ok()?)));
-        Some(others.chain(own.map(|bytes| (self.parts().me, bytes))).collect())
-    }
-
-    /// This node's bytes without compression; None if a shard does not answer.
-    pub(crate) async fn own_plain_bytes(&self) -> Option<u64> {
-        let shards = self.parts().shard_statistics(limits::PART_TIMEOUT_OF_A_VIEW).await;
-        shards.into_iter().map(|shard| Some(shard?.plain_bytes)).sum()
+        outcome(ring, ring, &self.loads(ring).await, |node| self.is_up(node))
     }
 
     pub(crate) fn is_up(&self, node: NodeId) -> bool {
@@ -472,8 +446,7 @@ impl Operator {
 }
 
 /// Refuses a plan if a member, or a node that joins, could not read the ring that holds it. A plan that gives a
-/// member up ignores those that are down, because they may be lost too. An encrypted node is refused while the
-/// cluster can go back to a release without encryption.
+/// member up ignores those that are down, because they may be lost too.
 fn check_releases(ring: &Ring, change: &RingChange, membership: &Membership) -> Result<(), OperatorError> {
     let RingChange::Stage(staged) = change else { return Ok(()) };
     let (new, gives_up) = match staged {
@@ -482,14 +455,9 @@ fn check_releases(ring: &Ring, change: &RingChange, membership: &Membership) -> 
         StagedChange::Remove { .. } => (None, true),
         _ => (None, false),
     };
-    let is_too_early = |node: &&RingNode| has_key(membership, node.id) == Some(true) && !allows_encryption(ring.format);
-    if let Some(RingNode { name, .. }) = new.filter(is_too_early) {
-        let why = format!("{name} is encrypted, and the cluster still has format {}", ring.format);
-        return Err(OperatorError::PlanConflict { why, next: "kula upgrade finalize, then plan again".into() });
-    }
     let is_old = |node: &&RingNode| {
         let view = membership.get(node.id).filter(|view| !ring.is_lost(node.id) && (!gives_up || view.state.is_up()));
-        view.and_then(PeerView::format_newest).is_some_and(|format| format < ring.format)
+        view.and_then(PeerView::format_newest).is_some_and(|format| !ring.is_readable_by(format))
     };
     let old: Vec<&str> = ring.nodes.iter().chain(new).filter(is_old).map(|node| node.name.as_str()).collect();
     if old.is_empty() {
@@ -576,7 +544,9 @@ fn outcome(ring: &Ring, next: &Ring, loads: &BTreeMap<NodeId, u64>, is_up: impl 
     let mut doubled = BTreeSet::new();
     // The owners at the start of the transfer keep their data until it ends. A ring without the replacements has them
     // as its old owners.
-    let at_start = Ring::new(next.facts().clone()).ok();
+    let mut facts = next.facts().clone();
+    facts.transfer.iter_mut().for_each(|transfer| transfer.replacements = Default::default());
+    let at_start = Ring::new(facts).ok();
     for partition in 0..next.partitions {
         let token = next.range_in(0, partition).through;
         let mut holders = BTreeSet::new();
@@ -746,7 +716,7 @@ mod tests {
 
     #[test]
     fn during_a_transfer_only_the_successor_needs_room_and_only_for_its_share() {
-        let old = Ring::new(kula_placement::RingFacts { format: 6, ..ring(4).facts().clone() }).unwrap();
+        let old = ring(4);
         let leaving = old.with_staged(StagedChange::Leave { node: id(4) }).unwrap().begin_transfer(false).unwrap();
         let mut facts = leaving.facts().clone();
         facts.transfer.as_mut().unwrap().phases[..200].fill(Phase::New);
@@ -829,16 +799,16 @@ mod tests {
     }
 
     /// Five nodes with five copies, of which n5 is to be replaced.
-    fn replacing_one_of_five(format: u8) -> Ring {
+    fn replacing_one_of_five() -> Ring {
         let facts = crate::fixture::with_keyspace(&ring(5), "kv", 5).facts().clone();
         let new = RingNode { id: id(7), ..facts.nodes[4].clone() };
-        let old = Ring::new(kula_placement::RingFacts { format, ..facts }).unwrap();
+        let old = Ring::new(facts).unwrap();
         old.with_staged(StagedChange::Replace { old: id(5), new }).unwrap()
     }
 
     #[test]
     fn a_dead_source_is_avoided_or_has_an_unknown_size() {
-        let ring = replacing_one_of_five(6);
+        let ring = replacing_one_of_five();
         let with_first = |count: u128| {
             let loads = BTreeMap::from_iter((1..=count).map(|number| (id(number), 256 << 20)));
             outcome(&ring, &ring.begin_transfer(false).unwrap(), &loads, |node| loads.contains_key(&node))
@@ -850,14 +820,10 @@ mod tests {
         assert_eq!(given_up(&ring), ["n5"]);
     }
 
-    /// An answer to `AskProgress` becomes a report of lost votes, which must not reach the operator.
     #[test]
-    fn lost_votes_are_named_only_where_members_report_them() {
-        let warning = |format| {
-            let ring = replacing_one_of_five(format).begin_transfer(false).unwrap();
-            lost_votes_in_words(&ring, &|node| node != id(4), &|node| node == id(1))
-        };
-        assert_eq!(warning(6).unwrap(), "the transfer waits for n4 (down): n1 lost Paxos state");
-        assert_eq!(warning(5), None);
+    fn lost_votes_are_named() {
+        let ring = replacing_one_of_five().begin_transfer(false).unwrap();
+        let warning = lost_votes_in_words(&ring, &|node| node != id(4), &|node| node == id(1));
+        assert_eq!(warning.unwrap(), "the transfer waits for n4 (down): n1 lost Paxos state");
     }
 }

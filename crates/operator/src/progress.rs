@@ -4,7 +4,7 @@ use crate::{Operator, limits, plan::TransferProgress};
 use kula_clock::Clock;
 use kula_placement::{Awaited, Phase, Ring};
 use kula_types::NodeId;
-use kula_wire::verbs::streaming::{AskProgress, AskReport, Report};
+use kula_wire::verbs::streaming::{AskReport, Report};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Operator {
@@ -12,8 +12,7 @@ impl Operator {
         let transfer = ring.transfer.as_ref()?;
         let view = self.parts().transfer.load();
         let is_up = |node: NodeId| view.members.get(&node).is_none_or(|member| !member.is_down);
-        let reports =
-            self.transfer_reports(ring, view.members.keys().copied().filter(|node| is_up(*node)).collect()).await;
+        let reports = self.transfer_reports(view.members.keys().copied().filter(|node| is_up(*node)).collect()).await;
         let told = view.members.iter().filter_map(|(node, member)| {
             Some((node, reports.get(node).map(|report| &report.progress).or(member.progress.as_ref())?))
         });
@@ -57,16 +56,11 @@ impl Operator {
     }
 
     /// The reports of those other `members` that answer, with one request to each.
-    pub(crate) async fn transfer_reports(&self, ring: &Ring, mut members: Vec<NodeId>) -> BTreeMap<NodeId, Report> {
+    pub(crate) async fn transfer_reports(&self, mut members: Vec<NodeId>) -> BTreeMap<NodeId, Report> {
         members.retain(|node| *node != self.parts().me);
         let (peers, deadline) = (&self.parts().peers, self.parts().clock.mono().after(limits::VIEW_TIMEOUT));
-        if ring.forgets_history() {
-            let answers = peers.ask_all(members, &AskReport, deadline).await;
-            answers.into_iter().filter_map(|(node, report)| Some((node, report.ok()?))).collect()
-        } else {
-            let answers = peers.ask_all(members, &AskProgress, deadline).await;
-            answers.into_iter().filter_map(|(node, progress)| Some((node, progress.ok()?.into()))).collect()
-        }
+        let answers = peers.ask_all(members, &AskReport, deadline).await;
+        answers.into_iter().filter_map(|(node, report)| Some((node, report.ok()?))).collect()
     }
 
     pub(crate) fn wait_for_votes(&self, ring: &Ring, reports: &BTreeMap<NodeId, Report>) -> Option<String> {
@@ -78,15 +72,14 @@ impl Operator {
     }
 }
 
-/// The warning that a transfer needs absent members because others have lost Paxos state. Members report such a loss from
-/// cluster format 6 on.
+/// The warning that a transfer needs absent members because others have lost Paxos state.
 pub(crate) fn lost_votes_in_words(
     ring: &Ring,
     is_up: &dyn Fn(NodeId) -> bool,
     has_lost_votes: &dyn Fn(NodeId) -> bool,
 ) -> Option<String> {
     let down = Vec::from_iter(ring.voters().into_iter().filter(|node| !is_up(*node)));
-    if down.is_empty() || !ring.forgets_history() {
+    if down.is_empty() {
         return None;
     }
     let lost = Vec::from_iter(ring.voters().into_iter().filter(|node| has_lost_votes(*node)));

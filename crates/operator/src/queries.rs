@@ -92,7 +92,7 @@ pub trait CqlQueries: Send + Sync {
     fn disconnect(&self, clients: &ClientFilter) -> NodeDisconnects;
 }
 
-/// Asks for the receiver's `NodeQueries`, as JSON. From cluster format 6 on, as are the next two verbs.
+/// Asks for the receiver's `NodeQueries`, as JSON.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct AskQueries;
 
@@ -264,7 +264,7 @@ fn missing_in_either(mut first: Vec<Missing>, second: Vec<Missing>) -> Vec<Missi
 
 impl Operator {
     pub async fn cluster_queries(&self) -> ClusterQueries {
-        let Answers { given, missing } = self.gather_from_format_6(self.own_queries(), &AskQueries).await;
+        let Answers { given, missing } = self.gather_apart(self.own_queries(), &AskQueries).await;
         let omitted = given.iter().map(|(_, answer)| answer.omitted).fold(0, u64::saturating_add);
         let ended = Vec::from_iter(given.iter().flat_map(|(_, answer)| answer.ended.iter().copied()));
         let by_node = given.into_iter().map(|(node, answer)| (node, answer.queries));
@@ -282,7 +282,7 @@ impl Operator {
 
     pub async fn disconnect_clients(&self, clients: ClientFilter) -> Disconnected {
         let own = self.disconnect_own(&clients);
-        let Answers { given, missing } = self.gather_from_format_6(own, &DisconnectClients(clients)).await;
+        let Answers { given, missing } = self.gather_apart(own, &DisconnectClients(clients)).await;
         let reads = BTreeSet::from_iter(given.iter().flat_map(|(_, answer)| answer.reads.iter().copied()));
         let reads = Vec::from_iter(reads.into_iter().take(limits::QUERIES_MAX));
         let cancelled = reads.len();
@@ -293,7 +293,7 @@ impl Operator {
 
     /// Returns the executions that had not ended, and the members that did not answer.
     async fn cancel_everywhere(&self, ids: Vec<QueryId>) -> (Vec<QueryView>, Vec<Missing>) {
-        let Answers { given, missing } = self.gather_from_format_6(self.cancel_own(&ids), &CancelQueries(ids)).await;
+        let Answers { given, missing } = self.gather_apart(self.cancel_own(&ids), &CancelQueries(ids)).await;
         (unfinished(given, Vec::new()), missing)
     }
 

@@ -3,24 +3,14 @@
 //! Such a change also removes what absent members accept until they hear of it. So it is refused while they could acknowledge a
 //! quorum write to its keyspace.
 
-use crate::{Operator, OperatorError, by_number, codes, limits, survey::listed};
+use crate::{Operator, OperatorError, by_number, limits, survey::listed};
 use futures::{StreamExt, stream::FuturesUnordered};
 use kula_clock::Clock;
 use kula_fault::DrillMutant;
 use kula_placement::{Level, RangeGroup, Ring};
-use kula_transport::TransportError;
 use kula_types::{Name, NodeId};
 use kula_wire::verbs::status::AskIncomplete;
 use std::{collections::BTreeSet, time::Duration};
-
-/// The errors of a change that may remove data.
-#[derive(Clone, Debug, thiserror::Error)]
-pub enum RemovalError {
-    #[error(transparent)]
-    Absent(Absent),
-    #[error(transparent)]
-    Other(#[from] OperatorError),
-}
 
 /// The refusal of a node that misses a majority, or members that could form a quorum. Nothing has changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -38,25 +28,10 @@ pub struct Absent {
 }
 
 impl Absent {
-    pub fn code(&self) -> &'static codes::Code {
-        &codes::MINORITY
-    }
-
     /// The operator's next step.
     pub fn next(&self) -> String {
         let force = format!("kula config set --node {} schema.force_removals=true", self.node);
         format!("ask another node, or bring them back; if they are surely down, accept that risk with `{force}`")
-    }
-}
-
-impl From<RemovalError> for OperatorError {
-    fn from(error: RemovalError) -> Self {
-        match error {
-            RemovalError::Absent(it) => {
-                OperatorError::NoRingMajority { need: it.need, answered: it.reached, may_have_changed: false }
-            }
-            RemovalError::Other(error) => error,
-        }
     }
 }
 
@@ -79,7 +54,7 @@ impl Operator {
         keyspace: &Name,
         timeout: Duration,
         change: impl Future<Output = Result<(), OperatorError>>,
-    ) -> Result<Option<String>, RemovalError> {
+    ) -> Result<Option<String>, OperatorError> {
         let is_forced = self.parts().registry.tunables().force_removals.get() == Some(true)
             || DrillMutant::MinorityRemovesData.is_planted();
         // The ring is that from before the change, which still has the keyspace.
@@ -98,7 +73,7 @@ impl Operator {
             if !absent.is_empty() && !is_safe(&absent) {
                 let (node, keyspace, reached) = (ring.name_of(self.parts().me), keyspace.clone(), reached(&absent));
                 let (absent, need) = (names(&ring, &absent), reached.max(voters.len() / 2) + 1);
-                return Err(RemovalError::Absent(Absent { node, keyspace, absent, reached, need }));
+                return Err(OperatorError::Absent(Absent { node, keyspace, absent, reached, need }));
             }
         }
         change.await?;
@@ -106,7 +81,7 @@ impl Operator {
         let absent = self.absent_members(&ring, timeout, is_harmless).await;
         match (is_harmless(&absent), is_forced) {
             (true, _) => Ok(None),
-            (false, false) => Err(OperatorError::NotEverywhere { lacking: names(&ring, &absent) }.into()),
+            (false, false) => Err(OperatorError::NotEverywhere { lacking: names(&ring, &absent) }),
             (false, true) => Ok(Some(format!(
                 "this change has not reached {}, where quorum writes to {keyspace} can succeed; it will also remove the writes that \
                  are accepted there until then",
@@ -130,7 +105,7 @@ impl Operator {
         let mut asked = FuturesUnordered::from_iter(absent.iter().map(ask));
         while !are_few_enough(&absent) {
             let Some(answers) = asked.next().await else { break };
-            absent.retain(|node| !matches!(answers.get(node), Some(Ok(_) | Err(TransportError::UnknownVerb { .. }))));
+            absent.retain(|node| !matches!(answers.get(node), Some(Ok(_))));
         }
         absent
     }

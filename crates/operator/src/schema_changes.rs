@@ -1,10 +1,10 @@
 //! Typed changes of the schema, for front ends whose commands are not the JSON of `commands`.
 
-use crate::{Operator, OperatorError, RemovalError, limits};
+use crate::{Operator, OperatorError, limits};
 use futures::future::{BoxFuture, join, try_join_all};
 use kula_actor::{ActorRef, MailboxError, Reply};
 use kula_catalog::{CatalogActor, CatalogError, Changed, Command, Submit};
-use kula_clock::{Clock, limits::CLIENT_AHEAD_MAX};
+use kula_clock::Clock;
 use kula_placement::{KeyspaceSettings, Level, Replication, Ring, StagedChange};
 use kula_ring::RingChange;
 use kula_schema::{Schema, Table, TableChange};
@@ -48,9 +48,13 @@ impl Operator {
         }
     }
 
-    /// As `change_schema`, for every command of the catalog. The box keeps its code out of the optimised callers (ADR 0025).
+    /// Makes a change. Answers when it is durable here and every live node has it.
+    ///
+    /// A replication that gives keys to other owners is planned and committed at once; its data moves after the answer.
+    /// That is refused with `PlanConflict` while data moves, or while other changes are planned.
+    /// The box keeps its code out of the optimised callers (ADR 0025).
     pub fn submit(&self, command: Command, timeout: Duration) -> BoxFuture<'_, Result<(), OperatorError>> {
-        Box::pin(async move { Ok(self.submit_with_warning(command, timeout).await.map(drop)?) })
+        Box::pin(async move { self.submit_with_warning(command, timeout).await.map(drop) })
     }
 
     /// As `submit`, with the warning of a forced change that removes data beside absent members.
@@ -58,10 +62,10 @@ impl Operator {
         &self,
         command: Command,
         timeout: Duration,
-    ) -> BoxFuture<'_, Result<Option<String>, RemovalError>> {
+    ) -> BoxFuture<'_, Result<Option<String>, OperatorError>> {
         Box::pin(async move {
             let keyspace = command.emptied_keyspace(&self.parts().schema.load(), self.parts().clock.wall()).cloned();
-            let Some(keyspace) = keyspace else { return Ok(self.carry_out(command, timeout).await.map(|()| None)?) };
+            let Some(keyspace) = keyspace else { return self.carry_out(command, timeout).await.map(|()| None) };
             // The end of a feed removes no write, and its consumers get an error.
             let keeps_rows = matches!(command, Command::AlterTable { change: TableChange::Options(_), .. });
             let warning = self.remove_from(&keyspace, timeout, self.carry_out(command, timeout)).await?;
@@ -69,21 +73,16 @@ impl Operator {
         })
     }
 
-    async fn carry_out(&self, mut command: Command, timeout: Duration) -> Result<(), OperatorError> {
+    async fn carry_out(&self, command: Command, timeout: Duration) -> Result<(), OperatorError> {
         let Catalog { schema, ring } = self.catalog();
-        match &mut command {
+        match &command {
             Command::CreateKeyspace { settings, .. } => self.check_datacentres(settings, &[])?,
             Command::AlterKeyspace { name, settings } => {
                 return self.replace_settings(name.clone(), settings.clone(), timeout).await;
             }
             Command::AlterTable { change: TableChange::Truncate { .. }, .. } if ring.orders_schema_changes() => {}
-            Command::AlterTable { keyspace, name, change: TableChange::Truncate { .. }, .. } if ring.has_epochs() => {
+            Command::AlterTable { keyspace, name, change: TableChange::Truncate { .. }, .. } => {
                 return self.truncate(keyspace, name, timeout).await;
-            }
-            Command::AlterTable { keyspace, name, change: TableChange::Truncate { newest }, .. } => {
-                let table = schema.resolve(keyspace.as_str(), name.as_str())?;
-                let highest = self.parts().clock.wall().saturating_add(CLIENT_AHEAD_MAX);
-                *newest = self.newest_in_cluster(table.id, timeout).await?.min(Some(highest));
             }
             Command::AlterTable { keyspace, name, change: TableChange::DropColumnsAt(_, at), .. } => {
                 let table = schema.resolve(keyspace.as_str(), name.as_str())?;

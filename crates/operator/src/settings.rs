@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// Asks for the receiver's `settings_in_force`, as JSON. From cluster format 6 on.
+/// Asks for the receiver's `settings_in_force`, as JSON.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct AskSettings;
 
@@ -117,7 +117,7 @@ impl Operator {
 
     async fn compare_settings(&self) -> ClusterSettings {
         let own: Vec<Setting> = serde_json::from_value(self.settings_in_force()).unwrap_or_default();
-        let Answers { given, missing } = self.gather_from_format_6(own.clone(), &AskSettings).await;
+        let Answers { given, missing } = self.gather_apart(own.clone(), &AskSettings).await;
         let tuner = self.sources.settings.get().map(kula_settings::Settings::tuner);
         let compare = |here: Setting| ComparedSetting {
             changeable: tuner.is_some_and(|tuner| tuner.check(&here.key, None).is_ok()),

@@ -1,7 +1,7 @@
 //! The warning of a status about shards that approach their bound on SSTables.
 
 use crate::{Operator, codes, limits};
-use futures::future::{OptionFuture, join};
+use futures::future::join;
 use kula_storage::limits::{SSTABLES_REFUSES, SSTABLES_WARNS};
 use kula_wire::verbs::status::AskSstables;
 
@@ -12,12 +12,10 @@ impl Operator {
         shards.iter().flatten().map(|shard| shard.sstables as u64).max().unwrap_or(0)
     }
 
-    /// Before cluster format 6, a node knows only about itself.
     pub(crate) async fn sstable_warnings(&self) -> Vec<String> {
         let ring = self.parts().ring.load();
-        let asked = ring.forgets_history().then(|| self.ask_members(&AskSstables, limits::VIEW_TIMEOUT));
-        let (own, others) = join(self.own_sstables(), OptionFuture::from(asked)).await;
-        let others = others.into_iter().flatten().filter_map(|(node, answer)| Some((node, answer.ok()?)));
+        let (own, others) = join(self.own_sstables(), self.ask_members(&AskSstables, limits::VIEW_TIMEOUT)).await;
+        let others = others.into_iter().filter_map(|(node, answer)| Some((node, answer.ok()?)));
         others.chain([(self.parts().me, own)]).filter_map(|(node, count)| warning(&ring.name_of(node), count)).collect()
     }
 }

@@ -16,18 +16,6 @@ use serde::Serialize;
 
 /// The answer of `GET /v1/tombstone/{keyspace}/{table}/{key}`.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
-pub struct TombstoneWithSeal {
-    #[serde(flatten)]
-    pub tombstone: TombstoneView,
-    /// Date of the newest seal of any range of the table.
-    pub newest_sealed_until: Option<String>,
-    /// Age and held share of the table, and the holders of the key's range.
-    pub seal: SealView,
-}
-
-/// The state of a key's tombstones.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct TombstoneView {
     /// Whether this node has a tombstone, an expired value or a dead dot of the key that no seal covers. None if it cannot
     /// tell: it does not own the key, its range is incomplete, or the table has clustering columns.
@@ -37,15 +25,15 @@ pub struct TombstoneView {
     pub sealed_until: Option<String>,
     /// The first obstacle to dropping the tombstones, as a sentence.
     pub why: String,
+    /// Date of the newest seal of any range of the table.
+    pub newest_sealed_until: Option<String>,
+    /// Age and held share of the table, and the holders of the key's range.
+    pub seal: SealView,
 }
 
 impl Operator {
     /// Says what keeps the tombstones of a key from being dropped.
-    pub async fn tombstone_with_seal(
-        &self,
-        target: Target,
-        deadline: Mono,
-    ) -> Result<TombstoneWithSeal, OperatorError> {
+    pub async fn tombstone_with_seal(&self, target: Target, deadline: Mono) -> Result<TombstoneView, OperatorError> {
         let (ring, schema) = (self.parts().ring.load(), self.parts().schema.load());
         let table = schema.resolve(&target.keyspace, &target.table)?;
         let stored = row::stored_key(&table, target.key.clone()).ok();
@@ -57,10 +45,10 @@ impl Operator {
             join(self.seals(Some(&table), token), self.keeps_tombstone(&ring, &table, key.clone(), deadline)).await;
         let why = if let Some(key) = key.filter(|_| is_kept == Some(false)) {
             on_disk_in_words(&table, &self.sstables_with(&table, key, deadline).await?)
-        } else if !kula_repair::is_in_rounds(&ring, &schema, &table) {
-            "the table is in no round: anti_entropy is off in its keyspace, or it is the batch log before `kula upgrade finalize`".into()
+        } else if !kula_repair::is_in_rounds(&ring, &table) {
+            "the table is in no round: anti_entropy is off in its keyspace".into()
         } else {
-            let words = with_grace(&ring, &table, seals.wait_in_words(sealed));
+            let words = with_grace(&table, seals.wait_in_words(sealed));
             match named.map(|key| self.check_owner(&ring, &table, &key)) {
                 None => format!("{}, so this is about the whole table: {words}", no_key_in_words(&table)),
                 Some(Err(error)) => format!("{error}. If the key has a tombstone: {words}"),
@@ -69,8 +57,13 @@ impl Operator {
             }
         };
         let date = |sealed: Option<Horizon>| sealed.map(|sealed| sealed.date.to_rfc3339());
-        let tombstone = TombstoneView { is_kept, sealed_until: date(sealed), why };
-        Ok(TombstoneWithSeal { tombstone, newest_sealed_until: date(table.highest_seal().sealed), seal: seals.view() })
+        Ok(TombstoneView {
+            is_kept,
+            sealed_until: date(sealed),
+            why,
+            newest_sealed_until: date(table.highest_seal().sealed),
+            seal: seals.view(),
+        })
     }
 
     async fn keeps_tombstone(
@@ -116,9 +109,9 @@ fn no_key_in_words(table: &Table) -> String {
     format!("the text is no partition key of the form {}", types.join(":"))
 }
 
-fn with_grace(ring: &Ring, table: &Table, words: String) -> String {
+fn with_grace(table: &Table, words: String) -> String {
     match table.options.grace().as_secs() {
-        grace @ 1.. if table.takes_timestamps() && ring.has_epochs() => {
+        grace @ 1.. if table.takes_timestamps() => {
             format!(
                 "gc_grace_seconds keeps tombstones for {grace} s, and up to a quarter longer; besides that, {words}"
             )

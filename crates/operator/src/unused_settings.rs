@@ -15,7 +15,7 @@ impl Operator {
     pub(crate) async fn remove_unused_settings(&self) {
         for name in self.unused_settings() {
             let ring = self.parts().ring.load();
-            if !ring.forgets_history() || ring.nodes.first().is_none_or(|first| first.id != self.parts().me) {
+            if ring.nodes.first().is_none_or(|first| first.id != self.parts().me) {
                 return;
             }
             let ask = AskUnusedSettings { keyspace: name.to_string(), ring_version: ring.version };

@@ -87,7 +87,7 @@ impl Operator {
             self.upgrade_of(&ring).check_finalize()?;
             self.change_ring(RingChange::RaiseFormat { format: FORMAT_NEWEST, version: ring.version }, timeout).await?;
         }
-        // The oldest formats take no grace. A finalizing that fails here is completed by the next.
+        // A finalizing that fails here is completed by the next.
         for table in lacking_grace(&self.parts().schema.load()) {
             let (keyspace, name) = (table.keyspace.clone(), table.name.clone());
             let change = TableChange::Options(TableOptions::default().with_default_grace());

@@ -11,7 +11,6 @@ mod machine;
 mod messages;
 mod metrics;
 mod mutant;
-mod released;
 #[cfg(test)]
 mod tests;
 

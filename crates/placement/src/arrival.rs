@@ -168,8 +168,7 @@ impl Ring {
         let mut successors: Vec<Successor> = new.map(|node| Successor { node, predecessor: None }).collect();
         // A data centre with replicas before and after has local quorums to keep, which a copy across its border does not.
         let keeps_replicas = |dc: Option<&str>| {
-            self.forgets_history()
-                && before.iter().any(|node| self.dc_before(*node, places) == dc)
+            before.iter().any(|node| self.dc_before(*node, places) == dc)
                 && after.iter().any(|node| self.dc_after(*node) == dc)
         };
         for is_near in [true, false] {

@@ -81,9 +81,8 @@ impl PartitionMove {
         let receivers: Vec<NodeId> = ring.receivers_from(sets, places).collect();
         self.receivers.extend(&receivers);
         self.owners.extend(owners().filter(|node| !ring.is_lost(*node)));
-        // Earlier formats do not report lost votes. An owner that changes its data centre counts for other local quorums under
-        // each ring.
-        if !ring.forgets_history() || changes_dc {
+        // An owner that changes its data centre counts for other local quorums under each ring.
+        if changes_dc {
             return self.required.extend(owners());
         }
         self.required.extend(&changing);

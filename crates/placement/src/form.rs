@@ -13,17 +13,12 @@ use kula_types::{ClusterId, Name, NodeId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The newest cluster format that this release knows (`docs/mechanism/upgrade.md`). Format 2 added `staged` and `transfer` to the
-/// ring, format 3 the field `format` itself, format 4 what `Ring::has_epochs` names, format 5 what `Ring::records_restores` does,
-/// format 6 what `Ring::forgets_history` does, format 7 what `Ring::moves_sstables` does, and format 8 what `next.rs` lists.
+/// The newest cluster format that this release knows (`docs/mechanism/upgrade.md`). `next.rs` lists what it adds.
 pub const FORMAT_NEWEST: u8 = 8;
+/// The format of the last release, which is the oldest that a node runs. The rings of backups may be older.
+pub const FORMAT_OLDEST: u8 = FORMAT_NEWEST - 1;
 /// The format of a ring that names none.
 pub const FORMAT_IMPLIED: u8 = 2;
-
-/// Whether a cluster of this format may have encrypted nodes. An earlier one can go back to a release without encryption.
-pub fn allows_encryption(format: u8) -> bool {
-    format >= 6
-}
 
 /// A ring as it is stored. It has no `Debug`, because its secrets are in plain text.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,6 +54,8 @@ pub struct RingForm {
     plan_since: Option<u64>,
     #[serde(default, skip_serializing_if = "crate::Statements::is_empty")]
     statements: crate::Statements,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_converted: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -121,6 +118,7 @@ pub enum RingFormError {
 impl From<&Ring> for RingForm {
     fn from(ring: &Ring) -> RingForm {
         let facts = ring.facts().clone();
+        let replacements = facts.transfer.as_ref().map(|it| it.replacements.clone()).unwrap_or_default();
         let key = |key: RingContextKey| ContextKeyForm {
             id: key.id,
             secret: data_encoding::HEXLOWER.encode(key.secret.expose()),
@@ -146,10 +144,11 @@ impl From<&Ring> for RingForm {
             owned_since: runs(&facts.owned_since),
             format: (facts.format != FORMAT_IMPLIED).then_some(facts.format),
             history: ring.history().clone(),
-            replacements: ring.replacements.list.clone(),
-            origins: runs(&ring.replacements.origins),
+            replacements: replacements.list,
+            origins: runs(&replacements.origins),
             plan_since: ring.plan_since,
             statements: ring.statements.clone(),
+            is_converted: facts.is_converted,
         }
     }
 }
@@ -160,7 +159,7 @@ impl TryFrom<RingForm> for Ring {
     fn try_from(form: RingForm) -> Result<Ring, RingFormError> {
         let context_keys = form.context_keys.into_iter().map(context_key).collect::<Result<_, _>>()?;
         let datacentre = |dc: DatacentreForm| Datacentre { name: dc.name, owners: dc.owners };
-        let facts = RingFacts {
+        let mut facts = RingFacts {
             version: form.version,
             cluster: form.cluster,
             name: form.name,
@@ -175,9 +174,15 @@ impl TryFrom<RingForm> for Ring {
             transfer: form.transfer.map(Transfer::try_from).transpose()?,
             owned_since: expanded(&form.owned_since)?,
             format: form.format.unwrap_or(FORMAT_IMPLIED),
+            is_converted: form.is_converted,
         };
         let replacements = Replacements { list: form.replacements, origins: expanded(&form.origins)? };
-        let mut ring = Ring::with_replacements(facts, replacements)?;
+        match &mut facts.transfer {
+            Some(transfer) => transfer.replacements = replacements,
+            None if replacements == Replacements::default() => {}
+            None => return Err(RingValueError::Transfer("replacements of members").into()),
+        }
+        let mut ring = Ring::new(facts)?;
         (ring.plan_since, ring.statements) = (form.plan_since, form.statements);
         Ok(ring.with_history(form.history))
     }
@@ -215,6 +220,7 @@ impl From<Transfer> for TransferForm {
             lost,
             is_loss_final,
             before,
+            replacements: _,
         } = transfer;
         let mut runs: Vec<PhaseRun> = Vec::new();
         for phase in phases {
@@ -273,6 +279,7 @@ impl TryFrom<TransferForm> for Transfer {
             lost,
             is_loss_final,
             before,
+            replacements: Replacements::default(),
         })
     }
 }

@@ -1,4 +1,4 @@
-//! The replicas that ranges had before they moved, from cluster format 6 on. Their logs have the writes of that time.
+//! The replicas that ranges had before they moved. Their logs have the writes of that time.
 //!
 //! The newest sets of replicas are kept as they were. The older ones of a transfer are merged into one *pool*, which stands for
 //! every set that its nodes and racks allow. So a merge can only make a reader more cautious, and a rack still counts once.
@@ -92,8 +92,8 @@ impl Former {
     /// The former replicas of `ring`. `self` has those of its predecessor `before`.
     pub fn succeeded(&self, before: &Ring, ring: &Ring) -> Former {
         let entries: Option<Vec<Entry>> = self.pools.iter().map(|stored| self.entry(before, stored)).collect();
-        let Some(mut entries) = entries.filter(|_| before.forgets_history()) else {
-            return Former { forgotten: if ring.forgets_history() { ring.version } else { 0 }, ..Former::default() };
+        let Some(mut entries) = entries else {
+            return Former { forgotten: ring.version, ..Former::default() };
         };
         entries.extend(ended(before, ring));
         let mut older = merged(entries, |entry| (entry.kind.clone(), entry.pool.nodes.clone()));
@@ -153,7 +153,7 @@ impl Ring {
         since: u64,
     ) -> Option<Vec<Pool>> {
         let former = self.history().former();
-        if !self.forgets_history() || former.forgotten > since {
+        if former.forgotten > since {
             return (self.all_owned_since(*tokens.start(), *tokens.end()) <= since).then(Vec::new);
         }
         let earlier = former.replications.iter().filter(|(until, name, _)| *until > since && name == keyspace);

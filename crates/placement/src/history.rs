@@ -48,21 +48,6 @@ impl History {
 }
 
 impl Ring {
-    /// Whether nodes keep a log of the changes of tables with `cdc = true`, and the ring its history.
-    pub fn logs_changes(&self) -> bool {
-        self.format >= 5
-    }
-
-    /// Whether the schema may have materialized views and masks.
-    pub fn has_views_and_masks(&self) -> bool {
-        self.format >= 5
-    }
-
-    /// Whether an index of vectors may have a search mode, and its files codes.
-    pub fn has_search_modes(&self) -> bool {
-        self.format >= 5
-    }
-
     /// The lowest number of replicas that a key has in a data centre which has any, before and after the transfer under
     /// way. With `only`, in that data centre. None if there are no replicas.
     pub fn fewest_copies(&self, settings: &KeyspaceSettings, only: Option<&str>) -> Option<u32> {
@@ -81,9 +66,6 @@ impl Ring {
     /// This ring with the history and the statements of its predecessor, and with the turnover between the two.
     #[must_use]
     pub fn succeeding(self, before: &Ring) -> Ring {
-        if !before.logs_changes() {
-            return self;
-        }
         let has_left = |node: &&crate::RingNode| self.node(node.id).is_none_or(|now| now.dc != node.dc);
         let left: Vec<_> = before.nodes.iter().filter(has_left).map(|node| (node.id, node.dc.clone())).collect();
         let mut copies = BTreeMap::new();

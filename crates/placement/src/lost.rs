@@ -28,7 +28,7 @@ impl Ring {
     pub fn without_majority(&self, lost: &BTreeSet<NodeId>, by: NodeId) -> Result<Ring, TransferError> {
         let spread = u64::try_from(by.0.as_u128() % u128::from(RECOVERED_VERSIONS)).unwrap_or(0);
         let version = self.version + RECOVERED_VERSIONS + spread;
-        let skipped = self.with_facts(RingFacts { version, staged: Vec::new(), ..self.facts().clone() })?;
+        let skipped = Ring::new(RingFacts { version, staged: Vec::new(), ..self.facts().clone() })?;
         let lost: Vec<NodeId> = lost.iter().copied().collect();
         if self.transfer.is_some() {
             skipped.with_lost(&removals(&lost))
@@ -99,7 +99,7 @@ impl Ring {
 
     /// Whether the plan can be committed during a transfer.
     pub(crate) fn only_gives_up(&self) -> bool {
-        let replaces = |change: &StagedChange| self.forgets_history() && matches!(change, StagedChange::Replace { .. });
+        let replaces = |change: &StagedChange| matches!(change, StagedChange::Replace { .. });
         !self.staged.is_empty() && self.staged.iter().all(|change| change.removed().is_some() || replaces(change))
     }
 
@@ -113,7 +113,7 @@ impl Ring {
 
     /// This ring, which differs from the one `before` only by the progress of the transfer.
     pub(crate) fn with_plan_of(mut self, before: &Ring) -> Ring {
-        let is_kept = before.forgets_history() && before.only_gives_up();
+        let is_kept = before.only_gives_up();
         self.plan_since = is_kept.then(|| before.plan_since.unwrap_or(before.version));
         self
     }
@@ -176,7 +176,7 @@ impl Ring {
                 (*since, *owned_since) = (version, version);
             }
         }
-        self.with_facts(facts)?.with_successors(plan)
+        Ring::new(facts)?.with_successors(plan)
     }
 
     /// The ring of this version, in which the removal of the members `lost` begins. Planned changes stay planned.

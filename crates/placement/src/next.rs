@@ -1,8 +1,30 @@
 //! The features that wait for cluster format 8, which the last release cannot read. Each test is named for what it permits.
+//!
+//! No other file asks for the format of a running cluster. The next release assumes all of these, and so empties this file.
 
-use crate::Ring;
+use crate::{Ring, form::FORMAT_OLDEST};
 
 impl Ring {
+    /// Whether a node of this release can run with this ring. An older one needs `kula upgrade convert`.
+    pub fn is_runnable(&self) -> bool {
+        is_runnable(self.format.into())
+    }
+
+    /// Whether nodes of the last release may be members, and may open the data directories.
+    pub fn admits_last_release(&self) -> bool {
+        self.format < 8 && !self.is_converted
+    }
+
+    /// Whether a node that knows the formats up to this one can read the ring.
+    pub fn is_readable_by(&self, format_newest: u8) -> bool {
+        format_newest >= if self.admits_last_release() { FORMAT_OLDEST } else { 8 }
+    }
+
+    /// Whether every member can read the data of a backup that has this ring.
+    pub fn takes_data_of(&self, backup: &Ring) -> bool {
+        backup.format <= self.format && (backup.admits_last_release() || !self.admits_last_release())
+    }
+
     /// Whether a majority of the members orders schema statements by Paxos.
     pub fn orders_schema_changes(&self) -> bool {
         self.format >= 8
@@ -45,7 +67,7 @@ impl Ring {
 
     /// Whether all members apply the later masks and revocations of a store when they restore its backup.
     pub fn restores_later_access(&self) -> bool {
-        self.format >= 8
+        restores_later_access(self.format.into())
     }
 
     /// Whether members read the hashes of SHA-crypt among the roles.
@@ -57,4 +79,14 @@ impl Ring {
     pub fn records_shards(&self) -> bool {
         self.format >= 8
     }
+}
+
+/// As `Ring::is_runnable`, for the command line, which has the format from a node's status.
+pub fn is_runnable(format: u64) -> bool {
+    format >= FORMAT_OLDEST.into()
+}
+
+/// As `Ring::restores_later_access`, for the command line.
+pub fn restores_later_access(format: u64) -> bool {
+    format >= 8
 }

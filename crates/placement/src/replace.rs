@@ -18,11 +18,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The replacements that were committed during the transfer under way.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Replacements {
+pub struct Replacements {
     /// The replacements, in the order of their commits.
-    pub list: Vec<Replacement>,
+    pub(crate) list: Vec<Replacement>,
     /// The origin of each ring partition. Invariant: this list is empty exactly if `list` is.
-    pub origins: Vec<Origin>,
+    pub(crate) origins: Vec<Origin>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -46,7 +46,7 @@ pub(crate) struct Origin {
 
 impl Replacements {
     /// The circles of each origin, by data centre. `facts` must be valid.
-    pub fn circles(&self, facts: &RingFacts) -> Result<BTreeMap<Origin, Vec<Circle>>, RingValueError> {
+    pub(crate) fn circles(&self, facts: &RingFacts) -> Result<BTreeMap<Origin, Vec<Circle>>, RingValueError> {
         if *self == Replacements::default() {
             return Ok(BTreeMap::new());
         }
@@ -135,10 +135,11 @@ impl Ring {
         if successions(plan).next().is_none() {
             return Ok(self);
         }
-        let (mut facts, mut replacements) = (self.facts().clone(), self.replacements.clone());
+        let mut facts = self.facts().clone();
         let Some(transfer) = &mut facts.transfer else { return Err(TransferError::NoneUnderWay) };
         // A new `begun` voids the members' reports that they are ready for their ranges, or have handed everything over.
         transfer.begun = self.version;
+        let mut replacements = std::mem::take(&mut transfer.replacements);
         replacements.restart(&mut transfer.phases);
         for (old, new) in successions(plan) {
             if facts.nodes.iter().any(|node| node.id == new.id) {
@@ -146,7 +147,8 @@ impl Ring {
             }
             replacements.add(&mut facts, self.node(old).ok_or(TransferError::NotAMember { node: old })?, new)?;
         }
-        Ring::with_replacements(facts, replacements)?.without_idle_moves()
+        facts.transfer = facts.transfer.map(|transfer| Transfer { replacements, ..transfer });
+        Ring::new(facts)?.without_idle_moves()
     }
 
     /// Gives the votes of lost members to joining ones that have just got `partition`, and so are known to work. Otherwise each
@@ -154,7 +156,7 @@ impl Ring {
     pub(crate) fn pass_votes_on(&self, partition: u32, transfer: &mut Transfer) {
         let Transfer { voters, joining, lost, .. } = transfer;
         let vacant = lost.len().saturating_sub(joining.iter().filter(|node| voters.contains(node)).count());
-        if vacant == 0 || !self.forgets_history() {
+        if vacant == 0 {
             return;
         }
         let token = self.range_in(0, partition).through;

@@ -6,11 +6,11 @@
 use crate::{
     KeyspaceSettings, OldPlacement, OwnerSets, Partitioner, Partitions, PartitionsError, Phase, PlacementError, Secret,
     SettingsError, StagedChange, Strategy, Transfer,
-    form::{FORMAT_IMPLIED, FORMAT_NEWEST},
+    form::{FORMAT_IMPLIED, FORMAT_NEWEST, FORMAT_OLDEST},
     limits,
     partitions::TokenRange,
     place,
-    replace::{Origin, Replacements},
+    replace::Origin,
     walk::Circle,
 };
 use kula_types::{ClusterId, Name, NodeId, PartitionKey, Timestamp, Token};
@@ -80,6 +80,9 @@ pub struct RingFacts {
     pub owned_since: Vec<u64>,
     /// The cluster format: no member writes bytes that a release of this format cannot read. It never falls.
     pub format: u8,
+    /// Whether `kula upgrade convert` has given the ring its format. A member that was not converted may have the same version
+    /// in an older one.
+    pub is_converted: bool,
 }
 
 /// Errors in the contents of a ring.
@@ -146,9 +149,7 @@ pub struct Ring {
     circles: Vec<Circle>,
     /// The same after the transfer. Empty if there is none.
     circles_after: Vec<Circle>,
-    /// A part of the transfer, which `RingFacts` cannot take because its fields are released. `with_facts` passes it on.
-    pub(crate) replacements: Replacements,
-    /// The circles of each origin in `replacements`.
+    /// The circles of each origin in the transfer's replacements.
     origin_circles: BTreeMap<Origin, Vec<Circle>>,
     /// An earlier version that had this ring's plan, and since which only the transfer has advanced (`has_plan_of`).
     pub(crate) plan_since: Option<u64>,
@@ -168,70 +169,13 @@ impl Deref for Ring {
 
 impl PartialEq for Ring {
     fn eq(&self, other: &Self) -> bool {
-        self.facts == other.facts && self.replacements == other.replacements
+        self.facts == other.facts
     }
 }
 
 impl Ring {
-    /// Whether rows carry epochs and a truncate starts a generation, so that a timestamp no longer tells a write's age.
-    pub fn has_epochs(&self) -> bool {
-        self.format >= 4
-    }
-
-    /// Whether restores name their sources, and the schema records those of tables. A restore can then do without a
-    /// damaged copy or an absent member.
-    pub fn records_restores(&self) -> bool {
-        self.format >= 5
-    }
-
-    /// Whether nodes forget what was dropped, and store and send a change in place of the whole state that it changes.
-    pub fn forgets_history(&self) -> bool {
-        self.format >= 6
-    }
-
-    /// Whether scheduled comparisons leave sealed data alone. The same format lets the senders of hints share their target's
-    /// rate, and renews the guests of every kind of table.
-    pub fn compares_recent(&self) -> bool {
-        self.format >= 7
-    }
-
-    /// Whether bulk data moves between nodes as SSTables, and is adopted without the commit log.
-    pub fn moves_sstables(&self) -> bool {
-        self.format >= 7
-    }
-
-    /// Whether all members know the request for some columns of a row.
-    pub fn narrows_reads(&self) -> bool {
-        self.format >= 5
-    }
-
-    /// Whether a read may name several slices of a partition, and single elements of a collection.
-    pub fn reads_parts(&self) -> bool {
-        self.format >= 7
-    }
-
-    /// Whether all members can store the weight and the time limit of a role.
-    pub fn weighs_roles(&self) -> bool {
-        self.format >= 7
-    }
-
-    /// Whether a changed setting may have a value above 64 bytes.
-    pub fn has_long_settings(&self) -> bool {
-        self.format >= 7
-    }
-
     /// Checks the facts and builds the lookup tables.
     pub fn new(facts: RingFacts) -> Result<Ring, RingValueError> {
-        Ring::with_replacements(facts, Replacements::default())
-    }
-
-    /// Builds a ring from facts that continue this ring's transfer, if it has one. Unlike `new` it keeps the
-    /// replacements, because the facts alone do not say which keys are still with a replaced member.
-    pub fn with_facts(&self, facts: RingFacts) -> Result<Ring, RingValueError> {
-        Ring::with_replacements(facts, self.replacements.clone())
-    }
-
-    pub(crate) fn with_replacements(facts: RingFacts, replacements: Replacements) -> Result<Ring, RingValueError> {
         let partitions = Partitions::new(facts.partitions)?;
         check_settings(&facts)?;
         check_nodes(&facts)?;
@@ -241,19 +185,10 @@ impl Ring {
         let racks: Vec<&str> = facts.nodes.iter().map(|node| node.rack.as_str()).collect();
         let after = facts.transfer.iter().flat_map(|transfer| &transfer.owners);
         let circles_after = after.map(|owners| Circle::new(owners.clone(), &racks)).collect();
-        let (origin_circles, history) = (replacements.circles(&facts)?, crate::History::default());
+        let origin_circles = facts.transfer.as_ref().map(|it| it.replacements.circles(&facts)).transpose()?;
+        let (origin_circles, history) = (origin_circles.unwrap_or_default(), crate::History::default());
         let (plan_since, statements) = (None, crate::Statements::default());
-        Ok(Ring {
-            facts,
-            partitions,
-            circles,
-            circles_after,
-            replacements,
-            origin_circles,
-            plan_since,
-            history,
-            statements,
-        })
+        Ok(Ring { facts, partitions, circles, circles_after, origin_circles, plan_since, history, statements })
     }
 
     /// Ring 0, which a node has while it waits for a ring: without members, keyspaces or keys. It is never stored or
@@ -273,7 +208,8 @@ impl Ring {
             staged: Vec::new(),
             transfer: None,
             owned_since: Vec::new(),
-            format: FORMAT_IMPLIED,
+            format: FORMAT_OLDEST,
+            is_converted: false,
         };
         let history = crate::History::default();
         Ring {
@@ -281,7 +217,6 @@ impl Ring {
             partitions: Partitions::DEFAULT,
             circles: Vec::new(),
             circles_after: Vec::new(),
-            replacements: Replacements::default(),
             origin_circles: BTreeMap::new(),
             plan_since: None,
             history,
@@ -323,15 +258,14 @@ impl Ring {
 
     /// The next version, with these members. Data centres whose nodes, racks and weights are unchanged keep their
     /// owners; for the others a new placement is computed that moves little. A data centre without nodes stays in the
-    /// list, because the others keep their ordinals. From format 6 on a new one takes its place, once no keyspace names it.
+    /// list, because the others keep their ordinals. A new one takes its place, once no keyspace names it.
     pub fn with_nodes(&self, mut nodes: Vec<RingNode>) -> Result<Ring, RingValueError> {
         nodes.sort_by_key(|node| node.id);
         let mut facts = RingFacts { version: self.version + 1, nodes, owned_since: Vec::new(), ..self.facts.clone() };
         let mut names: Vec<&str> = self.datacentres.iter().map(|dc| dc.name.as_str()).collect();
         let new: BTreeSet<&str> = facts.nodes.iter().map(|node| node.dc.as_str()).collect();
         let is_named = |name: &str| self.keyspaces.values().any(|settings| settings.rf_by_dc.contains_key(name));
-        let is_vacant =
-            |name: &str| self.forgets_history() && !is_named(name) && !new.contains(name) && !self.is_in_use(name);
+        let is_vacant = |name: &str| !is_named(name) && !new.contains(name) && !self.is_in_use(name);
         for name in new.iter().copied().filter(|name| self.datacentres.iter().all(|dc| dc.name != *name)) {
             match names.iter().position(|known| is_vacant(known)) {
                 Some(ordinal) => names[ordinal] = name,
@@ -370,8 +304,7 @@ impl Ring {
             old_owners
         } else {
             let old = OldPlacement { nodes: &old_nodes, owners: &old_owners, rf: self.rf_balanced };
-            // Members of earlier releases must compute the same plan.
-            let by_rack = self.forgets_history().then(|| place::within_racks(&new_nodes, old)).flatten();
+            let by_rack = place::within_racks(&new_nodes, old);
             by_rack.map_or_else(|| place(&new_nodes, self.partitions, self.rf_balanced, Some(old)), Ok)?
         };
         Ok(placed.into_iter().map(|at| indexes[usize::from(at)]).collect())
@@ -500,7 +433,7 @@ impl Ring {
 
     /// The circles that give a partition its owners in a phase with one set of them, and the phase whose replication applies.
     fn placement(&self, partition: u32, phase: Phase) -> (&[Circle], Phase) {
-        match (phase, self.replacements.origins.get(partition as usize)) {
+        match (phase, self.transfer.as_ref().and_then(|it| it.replacements.origins.get(partition as usize))) {
             (Phase::New, _) => (&self.circles_after, phase),
             (Phase::Old | Phase::Both { .. }, None) => (&self.circles, phase),
             (Phase::Old | Phase::Both { .. }, Some(origin)) => {

@@ -32,7 +32,8 @@ fn facts(nodes: Vec<RingNode>, datacentres: Vec<Datacentre>, partitions: u32) ->
         staged: Vec::new(),
         transfer: None,
         owned_since: Vec::new(),
-        format: crate::form::FORMAT_IMPLIED,
+        format: crate::form::FORMAT_NEWEST,
+        is_converted: false,
     }
 }
 
@@ -207,7 +208,8 @@ fn one_node_owns_everything() {
 
 #[test]
 fn the_form_on_disk_is_as_its_page_says() {
-    let stored = serde_json::to_string_pretty(&RingForm::from(&Ring::new(alone()).unwrap())).unwrap();
+    let ring = Ring::new(RingFacts { format: crate::form::FORMAT_IMPLIED, ..alone() }).unwrap();
+    let stored = serde_json::to_string_pretty(&RingForm::from(&ring)).unwrap();
     assert_eq!(stored, include_str!("../testdata/ring_1.json").trim_end());
     let unknown_field = stored.replacen("\"version\"", "\"colour\": 1, \"version\"", 1);
     assert!(serde_json::from_str::<RingForm>(&unknown_field).is_err());

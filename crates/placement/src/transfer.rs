@@ -56,6 +56,8 @@ pub struct Transfer {
     pub is_loss_final: bool,
     /// Members whose data centre, rack or weight changes, as they were before.
     pub before: Vec<RingNode>,
+    /// The members that were replaced during the transfer. They tell which keys are still with a dead member.
+    pub replacements: crate::Replacements,
 }
 
 /// A change of members that is planned and not committed yet.
@@ -101,8 +103,7 @@ pub enum StagedChange {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransferError {
     #[error(
-        "data is being moved since ring {begun}; until it ends, only a plan that removes lost nodes can be committed, \
-         or from cluster format 6 on one that replaces them"
+        "data is being moved since ring {begun}; until it ends, only a plan that removes or replaces lost nodes can be committed"
     )]
     UnderWay { begun: u64 },
     #[error("no data is being moved")]
@@ -199,7 +200,7 @@ impl Ring {
         staged.retain(|other| !change.replaces(other));
         let is_replacement = matches!(change, StagedChange::Replace { .. });
         staged.push(change);
-        let next = self.with_facts(RingFacts { staged, ..self.facts().next() })?;
+        let next = Ring::new(RingFacts { staged, ..self.facts().next() })?;
         // An impossible change is refused now, not at the commit.
         if next.transfer.is_none() || (is_replacement && next.only_gives_up()) {
             next.begin_transfer(true)?;
@@ -209,7 +210,7 @@ impl Ring {
 
     /// The next ring, without planned changes.
     pub fn without_staged(&self) -> Result<Ring, TransferError> {
-        Ok(self.with_facts(RingFacts { staged: Vec::new(), ..self.facts().next() })?)
+        Ok(Ring::new(RingFacts { staged: Vec::new(), ..self.facts().next() })?)
     }
 
     /// The next ring, in which the planned changes are committed and their transfer begins. A transfer that moves no
@@ -261,6 +262,7 @@ impl Ring {
             leaving: leaving.map(|node| node.id).collect(),
             lost,
             is_loss_final: false,
+            replacements: Default::default(),
             before: base.nodes.iter().filter(is_changed).cloned().collect(),
         };
         let datacentres = target.datacentres.iter().map(present).collect();
@@ -354,7 +356,7 @@ impl Ring {
         let mut facts = self.facts().clone();
         let Some(transfer) = &mut facts.transfer else { return Err(TransferError::NoneUnderWay) };
         (0..self.partitions).filter(stays).for_each(|partition| transfer.phases[partition as usize] = Phase::New);
-        Ok(self.with_facts(facts)?)
+        Ok(Ring::new(facts)?)
     }
 
     /// This ring, with its transfer ended if nothing has to move and nobody has to leave.
@@ -385,7 +387,7 @@ impl Ring {
             facts.owned_since[*partition as usize] = version;
             is_changed = true;
         }
-        if is_changed { Ok(Some(self.with_facts(facts)?.with_plan_of(self))) } else { Ok(None) }
+        if is_changed { Ok(Some(Ring::new(facts)?.with_plan_of(self))) } else { Ok(None) }
     }
 
     /// The next ring, in which the transfer that began with this version has ended; None if it had ended before.
@@ -429,7 +431,7 @@ impl Ring {
         if std::mem::replace(&mut transfer.is_paused, is_paused) == is_paused {
             return Ok(None);
         }
-        Ok(Some(self.with_facts(facts)?))
+        Ok(Some(Ring::new(facts)?))
     }
 
     /// The next ring, in which the transfer goes the other way. Partitions whose old owners still get all writes are back at
@@ -446,7 +448,7 @@ impl Ring {
         if !transfer.is_loss_final {
             transfer.lost.clear();
         }
-        let ring = reversed.with_facts(facts)?;
+        let ring = Ring::new(facts)?;
         ring.check_removal()?;
         ring.ended_if_idle()
     }
@@ -474,10 +476,11 @@ impl Ring {
                 *settings = KeyspaceSettings { next: Some(before), ..settings.clone().with_replication(next) };
             }
         }
-        let mut replacements = self.replacements.clone();
+        let mut replacements = std::mem::take(&mut transfer.replacements);
         replacements.reverse(transfer);
+        transfer.replacements = replacements;
         (transfer.begun, transfer.is_abort, transfer.is_paused) = (version, !transfer.is_abort, false);
-        Ring::with_replacements(facts, replacements)?.without_idle_moves()
+        Ring::new(facts)?.without_idle_moves()
     }
 
     /// The parts of a partition in which all keys have the same owners. Data centres cut the circle of tokens a little

@@ -397,7 +397,7 @@ fn single_copies_that_go_to_a_lost_member_are_as_few_as_possible_and_named() {
 
 #[test]
 fn a_new_data_centre_takes_the_place_of_a_closed_one() {
-    let mut ring = Ring::new(crate::RingFacts { format: 6, ..ring(1, 4, 1).facts().clone() }).unwrap();
+    let mut ring = ring(1, 4, 1);
     for number in 2..2 * crate::limits::DATACENTRES_MAX as u128 {
         let node = RingNode { dc: format!("dc{number}"), ..node(number, 0) };
         let moving = begun(&ring, [StagedChange::Join { node }, StagedChange::Leave { node: id(number - 1) }]);
@@ -408,11 +408,11 @@ fn a_new_data_centre_takes_the_place_of_a_closed_one() {
 }
 
 #[test]
-fn a_closed_data_centre_keeps_its_place_while_a_keyspace_names_it_and_before_format_6() {
+fn a_closed_data_centre_keeps_its_place_while_a_keyspace_names_it() {
     let member = |number| RingNode { dc: format!("dc{number}"), ..node(number, 0) };
     let closed = ring(1, 4, 1).with_nodes(vec![member(2)]).unwrap();
-    for (format, named, expected) in [(6, "dc1 dc2", "dc1 dc2 dc3"), (5, "dc2", "dc1 dc2 dc3"), (6, "dc2", "dc3 dc2")] {
-        let mut facts = crate::RingFacts { format, ..closed.facts().clone() };
+    for (named, expected) in [("dc1 dc2", "dc1 dc2 dc3"), ("dc2", "dc3 dc2")] {
+        let mut facts = closed.facts().clone();
         facts.keyspaces.values_mut().for_each(|it| it.rf_by_dc = named.split(' ').map(|dc| (dc.into(), 1)).collect());
         let next = Ring::new(facts).unwrap().with_nodes(vec![member(2), member(3)]).unwrap();
         assert_eq!(Vec::from_iter(next.datacentres.iter().map(|dc| dc.name.as_str())).join(" "), expected);

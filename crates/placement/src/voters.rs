@@ -1,4 +1,4 @@
-//! The change of the voters at the end of a transfer, from cluster format 6 on.
+//! The change of the voters at the end of a transfer.
 //!
 //! A restored node asks a majority for the fences of seal rounds, so a majority must know them at all times. Around the
 //! change, both the old and the next voters count, as in Raft's joint consensus.
@@ -14,7 +14,7 @@ impl Ring {
     /// The voters after the transfer; None unless it changes the members.
     pub fn next_voters(&self) -> Option<Vec<NodeId>> {
         let changes = |it: &&crate::Transfer| !it.joining.is_empty() || !it.leaving.is_empty();
-        self.transfer.as_ref().filter(|_| self.forgets_history()).filter(changes)?;
+        self.transfer.as_ref().filter(changes)?;
         let members = self.nodes.iter().map(|node| node.id);
         let staying = Vec::from_iter(members.filter(|node| !self.is_leaving(*node) && !self.is_lost(*node)));
         (!staying.is_empty()).then_some(staying)

@@ -34,14 +34,9 @@ impl Identity {
         }
     }
 
-    /// The port at which the node serves CQL. One before 0.4.0 tells only its setting, and not to every role.
-    pub fn cql_port(&self, node: &dyn NodeClient) -> u16 {
-        let of_setting = || {
-            let config = get_json(node, "/v1/config").ok()?;
-            let setting = config.as_array()?.iter().find(|setting| setting["key"] == "listen.cql")?;
-            setting["value"].as_str()?.parse().ok().filter(|port: &u16| *port > 0)
-        };
-        self.cql_port.or_else(of_setting).unwrap_or(CQL_PORT_DEFAULT)
+    /// The port at which the node serves CQL.
+    pub fn cql_port(&self) -> u16 {
+        self.cql_port.unwrap_or(CQL_PORT_DEFAULT)
     }
 
     pub fn answers_http(&self, node: &dyn NodeClient) -> bool {

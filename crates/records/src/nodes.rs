@@ -15,7 +15,7 @@ use kula_clock::stopwatch::now;
 use serde_json::Value;
 use std::{
     sync::{
-        Mutex, MutexGuard, OnceLock, PoisonError,
+        Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::{Duration, Instant},
@@ -51,8 +51,6 @@ pub struct Nodes<'a> {
     timeout: Duration,
     /// The node whose URL the caller gave.
     seed: Box<dyn NodeClient>,
-    /// Asked for when a table with columns needs it.
-    cql_port: OnceLock<u16>,
     /// The `host:port` for CQL that the caller gave.
     cql_address: Option<String>,
     pub(crate) identity: Identity,
@@ -79,8 +77,7 @@ impl<'a> Nodes<'a> {
         let identity = Identity::new(&ring, url);
         let mut all = if cql_address.is_some() { Vec::new() } else { members(&ring, url) };
         all.sort_by(|one, other| (one.name.len(), &one.name).cmp(&(other.name.len(), &other.name)));
-        let mut nodes =
-            Nodes { http, timeout, seed, cql_port: OnceLock::new(), cql_address, identity, all, by_seed_only: false };
+        let mut nodes = Nodes { http, timeout, seed, cql_address, identity, all, by_seed_only: false };
         std::thread::scope(|scope| {
             let nodes = &nodes;
             for node in &nodes.all {
@@ -131,8 +128,8 @@ impl<'a> Nodes<'a> {
 
     /// As `link`, to only these nodes.
     pub(crate) fn link_among(&self, nodes: &[Node], home: usize, timeout: Duration) -> Link<'_> {
-        let port = || self.cql_port.get_or_init(|| self.identity.cql_port(self.seed()));
-        let address = |node: &Node| self.cql_address.clone().unwrap_or_else(|| format!("{}:{}", node.host(), port()));
+        let port = self.identity.cql_port();
+        let address = |node: &Node| self.cql_address.clone().unwrap_or_else(|| format!("{}:{port}", node.host()));
         Link::new(nodes.iter().map(address).collect(), home, &self.identity, timeout, self.credentials())
     }
 
@@ -279,7 +276,6 @@ mod tests {
             http: &Clocks,
             timeout: Duration::from_secs(5),
             seed: Clocks.client(url, Duration::ZERO, Duration::ZERO),
-            cql_port: OnceLock::new(),
             cql_address: None,
             identity: Identity::default(),
             all: members(&ring, url),

@@ -24,7 +24,7 @@ use kula_transport::{InboundBatch, LinkState, Peers};
 use kula_types::{NodeId, TableId, span::millis};
 use kula_wire::{
     Lane, Service,
-    verbs::{seal::Rounds, status::IncompleteRanges},
+    verbs::{seal::Blocked, status::IncompleteRanges},
 };
 use slog::Logger;
 use std::{
@@ -68,7 +68,8 @@ pub struct Spawn {
 pub struct Repair {
     pub actor: ActorRef<RepairActor>,
     pub incomplete: Snapshot<IncompleteRanges>,
-    pub rounds: Snapshot<Rounds>,
+    /// `repair.seal_every`; None if it is off.
+    pub seal_every: Option<std::time::Duration>,
 }
 
 pub struct RepairActor {
@@ -81,7 +82,8 @@ pub struct RepairActor {
     hints: Snapshot<HintCounts>,
     /// By peer: the failure that was logged last, so that each is logged once.
     failures: BTreeMap<NodeId, CompareError>,
-    rounds: Snapshot<Rounds>,
+    /// The last thing that held up a round since one was complete, so that it is logged once.
+    blocked: Option<Blocked>,
     started: kula_types::Mono,
     /// The time of the next update of the metrics of held ranges.
     gauges_due: kula_types::Mono,
@@ -100,9 +102,7 @@ pub fn spawn(parts: Spawn, thread: ActorThread, registry: &Registry) -> (Repair,
     parts.replicas.set_schema_state(seal::schema_state_at_start(me, &ring, &parts.incomplete));
     let (incomplete, published) = (Snapshot::new(parts.incomplete.clone()), Snapshot::new(Arc::default()));
     let (peers, movers, shown) = (parts.peers.clone(), parts.movers.clone(), published.clone());
-    let now = parts.clock.mono();
-    let rounds = Snapshot::new(Arc::new(Rounds { interval_ms: parts.config.seal_every.map(millis), blocked: None }));
-    let shown_rounds = rounds.clone();
+    let (now, seal_every) = (parts.clock.mono(), parts.config.seal_every);
     let mailbox = MailboxConfig { cap: limits::MAILBOX };
     let (actor, child) = child(registry, "repair", mailbox, OnPanic::Restart, thread, move || RepairActor {
         machine: None,
@@ -110,7 +110,7 @@ pub fn spawn(parts: Spawn, thread: ActorThread, registry: &Registry) -> (Repair,
         published: published.clone(),
         hints: parts.handoff.counts(),
         failures: BTreeMap::new(),
-        rounds: rounds.clone(),
+        blocked: None,
         started: now,
         gauges_due: now,
         counted: None,
@@ -119,7 +119,7 @@ pub fn spawn(parts: Spawn, thread: ActorThread, registry: &Registry) -> (Repair,
     });
     peers.register(Service::Repair, Subscriber::from(&actor));
     movers.compare_by(Subscriber::from(&actor));
-    (Repair { actor, incomplete: shown, rounds: shown_rounds }, child)
+    (Repair { actor, incomplete: shown, seal_every }, child)
 }
 
 impl RepairActor {
@@ -217,7 +217,6 @@ impl RepairActor {
                 parts.replicas.votes().settle_within(horizon, scope, reply)
             }
             Effect::MarkVotesLost { reply } => parts.replicas.votes().mark_lost(reply),
-            Effect::FindOwed { reply } => parts.handoff.find_owed(reply),
             Effect::FindHinted { reply } => parts.handoff.find_hinted(reply),
             // After a refusal the next round asks again.
             Effect::CleanUp => drop(parts.streaming.tell(CleanUpExactly)),
@@ -282,11 +281,10 @@ impl RepairActor {
                     "epoch" => horizon.epoch);
                 self.metrics.rounds.inc_by(u64::from(Some(horizon) > self.counted));
                 self.counted = self.counted.max(Some(horizon));
-                self.rounds.store(Arc::new(Rounds { blocked: None, ..*self.rounds.load() }));
+                self.blocked = None;
             }
             Note::SealBlocked(blocked) => {
-                if self.rounds.load().blocked != Some(blocked) {
-                    self.rounds.store(Arc::new(Rounds { blocked: Some(blocked), ..*self.rounds.load() }));
+                if self.blocked.replace(blocked) != Some(blocked) {
                     let why = crate::describe(blocked, &self.parts.ring.peek());
                     slog::info!(log, "the seal waits: {why}"; "event" => "seal_waits");
                 }

@@ -99,10 +99,6 @@ pub enum Effect {
     MarkVotesLost {
         reply: Reply<bool>,
     },
-    /// As `Handoff::find_owed`.
-    FindOwed {
-        reply: Reply<Option<NodeId>>,
-    },
     /// A call of `Handoff::find_hinted`.
     FindHinted {
         reply: Reply<Vec<kula_handoff::Hinted>>,

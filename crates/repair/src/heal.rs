@@ -272,7 +272,7 @@ pub async fn confirm_schema(node: &Node) -> Result<(), Obstacle> {
     let at_first = node.schema().digest().0;
     let voters = ring.voters();
     // A node that joins owns ranges before it votes.
-    let is_restored = node.schema_state.get() == SchemaState::Restored && ring.forgets_history();
+    let is_restored = node.schema_state.get() == SchemaState::Restored;
     let others = Vec::from_iter(node.peers().into_iter().filter(|peer| is_restored || voters.contains(peer)));
     let (mut agreeing, mut differing) = (Vec::new(), Vec::new());
     // Rounds go on meanwhile. A schema only grows, so this node has all of a peer's if the two were ever equal.

@@ -51,7 +51,7 @@ impl Copying {
         let is_new = |table: &&&Table| !self.lost.borrow().get(owners).is_some_and(|it| it.contains_key(&table.id));
         let wanted = |table: &&Table| (table.id, node.unknown(table.id).intersection(owned));
         let wanted = BTreeMap::from_iter(tables.iter().filter(is_new).map(wanted).filter(|(_, it)| !it.is_empty()));
-        let Some(rules) = node.piece_rules.get().filter(|_| ring.moves_sstables() && !wanted.is_empty()) else {
+        let Some(rules) = node.piece_rules.get().filter(|_| !wanted.is_empty()) else {
             return true;
         };
         let segments = (0..ring.partitions).flat_map(|partition| ring.segments(partition)).flat_map(|it| it.spans());
@@ -64,7 +64,7 @@ impl Copying {
         let mut theirs = BTreeMap::from_iter(sizes.answer.tables.into_iter().map(|it| (it.table, it.ranges)));
         for (table, wanted) in tables.iter().filter_map(|table| Some((table, wanted.get(&table.id)?))) {
             let (own, mut lost) = (own.remove(&table.id).unwrap_or_default(), SizedRanges::new());
-            let is_logged = kula_replica::logs_changes(&ring, &schema, table.id);
+            let is_logged = kula_replica::logs_changes(&schema, table.id);
             let ranges = theirs.remove(&table.id).into_iter().flatten();
             for (span, bytes) in ranges.filter_map(|(at, bytes)| Some((*spans.get(at as usize)?, bytes))) {
                 // Without a seal all rows of a logged table go through the commit log anyway.

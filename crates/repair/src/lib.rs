@@ -43,5 +43,5 @@ pub use seal::{
     age::{SealAge, Watch, is_routine},
     describe, describe_hold,
     gauges::percent,
-    is_in_rounds, leader, progress,
+    is_in_rounds, progress,
 };

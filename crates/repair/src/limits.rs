@@ -4,8 +4,6 @@ use std::time::Duration;
 
 /// Default of `repair.interval`.
 pub const INTERVAL_DEFAULT: Duration = Duration::from_secs(600);
-/// Lowest cluster format with rounds. A fence is never lifted, so none is set while the upgrade can still be undone.
-pub const SEAL_FORMAT_MIN: u8 = 3;
 /// Default of `repair.seal_every`: as long as an Idempotency-Key is remembered, so that no retry meets a fence.
 pub const SEAL_EVERY_DEFAULT: Duration = Duration::from_secs(3_600);
 /// Default of `repair.sweep_every`. At 2 TB the sweep reads 0.8 MB/s for each peer that shares the data.

@@ -41,7 +41,7 @@ use kula_wire::{
             Refused, Unsealed, Versions,
         },
         round::{AskHolds, AskJoined, AskWords, CanLead, Holds, JoinedRounds, TakeStep},
-        seal::{Blocker, DoStep},
+        seal::Blocker,
         status::IncompleteRanges,
     },
 };
@@ -236,13 +236,7 @@ impl Machine {
     /// Goes on with the round of the last process, if `start` has it, and stores progress from now on if that is durable.
     #[must_use]
     pub fn resuming(self, start: progress::Start) -> Machine {
-        self.node.pledges.replace(start.pledges);
-        self.node.is_progress_durable.set(start.is_durable);
-        self.node.is_progress_stored.set(start.stored.is_some());
-        start.stored.into_iter().for_each(|stored| drop(self.node.progress.replace(stored)));
-        if !self.node.progress.borrow().lists_spent {
-            self.node.progress.borrow_mut().spent.add_loss(&self.node.schema(), |_| TokenSet::all());
-        }
+        self.node.seal.resume(start, &self.node.schema());
         self
     }
 
@@ -272,7 +266,7 @@ impl Machine {
 
     /// The members that hold ranges; None unless this node leads the rounds.
     pub fn holds(&self) -> Option<Holds> {
-        self.node.leading.borrow().is_leader.then(|| holds::own(&self.node, None))
+        self.node.seal.is_leader().then(|| holds::own(&self.node, None))
     }
 
     /// Lets healing copy SSTables.
@@ -287,7 +281,7 @@ impl Machine {
     /// Lets the healing of this start leave sealed data alone, if a round has flushed all of it. Must follow `resuming`.
     pub fn has_lost_only_records(&mut self) {
         let (node, ring) = (&self.node, self.node.ring());
-        if *node.incomplete() == Incomplete::Everything && node.pledges.borrow().flushed_ring == Some(ring.version) {
+        if *node.incomplete() == Incomplete::Everything && node.seal.is_flushed_under(&ring) {
             node.flushed_under.replace(Some(node.schema()));
         }
     }
@@ -477,9 +471,6 @@ impl Machine {
         }
         self.begin_passes(now);
         self.ask_to_catch_up(view);
-        if view.hints.targets.iter().any(|hints| hints.has_guests) {
-            seal::guests::announce_before_upgrade(&self.node);
-        }
         self.tend_rounds(view);
         self.tell_seals(view.schema);
         self.hurry_after_voids(view);
@@ -526,7 +517,7 @@ impl Machine {
         if !std::mem::replace(&mut self.pruned_under, Arc::downgrade(schema)).ptr_eq(&self.pruned_under) {
             seal::forget_finished(&self.node);
         }
-        if self.node.wants_foreign_check.take() && ring.transfer.is_none() && self.searching_foreign_data.begin(now) {
+        if self.node.seal.take_foreign_check() && ring.transfer.is_none() && self.searching_foreign_data.begin(now) {
             self.spawn(async |node| {
                 // After a failure the next round searches again.
                 seal::check_foreign_data(node).await.unwrap_or_default();
@@ -534,7 +525,7 @@ impl Machine {
             });
         }
         let Some(interval) = self.node.config.seal_every else { return };
-        if std::mem::take(&mut self.node.leading.borrow_mut().has_news) {
+        if self.node.seal.take_news() {
             self.planning.not_before = now;
         }
         if plan::has_work(&self.node, interval) && self.planning.begin(now) {
@@ -680,13 +671,12 @@ impl Machine {
                 }
             }
             Push::CODE => self.answer(inbound, Refused::Busy, serve::push),
-            DoStep::CODE => self.answer(inbound, Blocker::Busy, seal::whole::do_step),
             TakeStep::CODE => self.answer(inbound, Blocker::Busy.into(), seal::take_step),
             AskWords::CODE => self.answer(inbound, Blocker::Busy, seal::words::answer),
             CanLead::CODE => inbound.reply_of::<CanLead>().send(plan::can_lead(&self.node)),
             AskJoined::CODE => {
                 if let Ok(AskJoined { known }) = inbound.read() {
-                    let rounds = self.node.progress.borrow().rounds_beside(&known);
+                    let rounds = self.node.seal.rounds_beside(&known);
                     inbound.reply_of::<AskJoined>().send(JoinedRounds { rounds });
                 }
             }
@@ -730,7 +720,7 @@ impl Machine {
         let Ok(request) = inbound.read::<V>() else { return };
         let reply = inbound.reply_of::<V>();
         // Steps wait for comparisons, so neither kind may crowd out the other.
-        let is_step = [DoStep::CODE, TakeStep::CODE, AskWords::CODE, ListBatches::CODE].contains(&V::CODE);
+        let is_step = [TakeStep::CODE, AskWords::CODE, ListBatches::CODE].contains(&V::CODE);
         let max = if is_step { limits::STEPS_SERVED_MAX } else { self.node.served_max() };
         let serving = if is_step { &mut self.serving_steps } else { &mut self.serving };
         if *serving >= max {

@@ -57,7 +57,7 @@ pub struct EndRound {
 }
 
 /// Asks the leader of the rounds, through this node, which members hold ranges. The reply is None if the leader does
-/// not answer. Before cluster format 6 a leader answers only on its own node.
+/// not answer.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 #[non_exhaustive]

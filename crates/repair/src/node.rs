@@ -6,12 +6,7 @@ use crate::{
     effect::{Effect, Note},
     limits,
     owners::Sharing,
-    seal::{
-        self, Layout,
-        comparison::Comparisons,
-        plan::Leading,
-        progress::{Joined, Pledges, Progress},
-    },
+    seal,
     spending::Spending,
 };
 use bytes::Bytes;
@@ -35,10 +30,7 @@ use kula_transport::TransportError;
 use kula_types::{Actor, DecoratedKey, Mono, NodeId, Seal, TableId, Timestamp};
 use kula_wire::{
     Verb, decode, encode,
-    verbs::{
-        repair::{Refused, Scope},
-        seal::LossCounter,
-    },
+    verbs::repair::{Refused, Scope},
 };
 use std::{
     cell::{Cell, RefCell},
@@ -67,16 +59,7 @@ pub struct Node {
     pub damaged: RefCell<Vec<Vec<DamagedRange>>>,
     /// Bytes in memtables and SSTables at that time.
     pub data_bytes: Cell<u64>,
-    /// The loss counter, and the work that is done under it.
-    pub progress: RefCell<Progress>,
-    /// Whether `progress` may be stored, and whether a file with its loss counter may exist.
-    pub is_progress_durable: Cell<bool>,
-    pub is_progress_stored: Cell<bool>,
-    pub pledges: RefCell<Pledges>,
-    pub leading: RefCell<Leading>,
-    /// Whether a search for keys outside this node's ranges is due. Each new round sets this.
-    pub wants_foreign_check: Cell<bool>,
-    layout: RefCell<Option<Rc<Layout>>>,
+    pub seal: seal::State,
     /// `repair.budget`, or what an operator has set since.
     pub budget: Cell<u64>,
     /// `repair.interval`, or what an operator has set since.
@@ -91,7 +74,6 @@ pub struct Node {
     pub other_read_bytes: Cell<u64>,
     /// Bytes of rows that comparisons have sent or received since the last tick.
     pub mended_bytes: Cell<u64>,
-    pub comparisons: RefCell<Comparisons>,
     pub closed: RefCell<ClosedSets>,
     sharing: RefCell<Sharing>,
     pub effects: RefCell<Vec<Effect>>,
@@ -100,7 +82,6 @@ pub struct Node {
     pub piece_rules: Cell<Option<kula_streaming::sstables::PieceRules>>,
     /// The copies of the running attempt to heal.
     pub copying: RefCell<std::rc::Weak<crate::heal_sstables::Copying>>,
-    pub waiting_rounds: RefCell<seal::batches::WaitingRounds>,
     /// End of `limits::SINGLE_READS_FOR`.
     pub single_reads_until: Cell<Mono>,
     /// The partitions that were lately too large for a hash, each with the time until which that is not tried again.
@@ -149,21 +130,7 @@ impl Node {
             restoring: RefCell::default(),
             damaged: RefCell::new(vec![Vec::new(); usize::from(sharding.shards())]),
             data_bytes: Cell::new(0),
-            progress: RefCell::new(Progress {
-                loss_counter: LossCounter { process: actor.0, losses: 0 },
-                led: None,
-                compared: None,
-                joined: Vec::new(),
-                comparisons: Default::default(),
-                spent: Default::default(),
-                lists_spent: false,
-            }),
-            is_progress_durable: Cell::new(false),
-            is_progress_stored: Cell::new(false),
-            pledges: RefCell::default(),
-            leading: RefCell::new(Leading::new(actor.0)),
-            wants_foreign_check: Cell::new(false),
-            layout: RefCell::default(),
+            seal: seal::State::new(actor.0),
             budget: Cell::new(config.budget),
             interval: Cell::new(config.interval),
             cores: Cell::new(limits::CORES_SHARE),
@@ -172,14 +139,12 @@ impl Node {
             recent_read_bytes: Cell::new(0),
             other_read_bytes: Cell::new(0),
             mended_bytes: Cell::new(0),
-            comparisons: RefCell::default(),
             closed: RefCell::default(),
             sharing: RefCell::default(),
             effects: RefCell::default(),
             pacer: RefCell::default(),
             piece_rules: Cell::new(None),
             copying: RefCell::default(),
-            waiting_rounds: RefCell::default(),
             single_reads_until: Cell::new(now),
             too_large: RefCell::default(),
             spending: RefCell::default(),
@@ -213,12 +178,6 @@ impl Node {
     pub fn is_present(&self, member: NodeId) -> bool {
         let ring = self.ring.borrow();
         (member == self.me || self.reaches(member)) && ring.node(member).is_some() && !ring.is_lost(member)
-    }
-
-    pub fn layout(&self) -> Rc<Layout> {
-        let (ring, mut layout) = (self.ring(), self.layout.borrow_mut());
-        layout.take_if(|layout| !Arc::ptr_eq(&layout.ring, &ring));
-        layout.get_or_insert_with(|| Rc::new(Layout::new(ring))).clone()
     }
 
     /// The other members whose data is not lost.
@@ -330,80 +289,15 @@ impl Node {
         if is_durable { Ok(()) } else { Err(Refused::Storage) }
     }
 
-    /// Takes these tokens of each table out of the running rounds, which may have counted on data that is gone now. Before
-    /// cluster format 6 it ends the round.
-    pub fn count_loss(&self, lost: impl Fn(TableId) -> TokenSet) {
-        self.progress.borrow_mut().loss_counter.losses += 1;
-        if self.pledges.borrow_mut().flushed_ring.take().is_some() {
-            self.effect(Effect::StorePledges {
-                pledges: Box::new(self.pledges.borrow().clone()),
-                reply: Reply::ignored(),
-            });
-        }
-        let is_spent = self.progress.borrow_mut().spent.add_loss(&self.schema(), &lost);
-        if self.progress.borrow_mut().lose(lost) || is_spent || !self.ring.borrow().forgets_history() {
-            self.remove_progress();
-        }
-    }
-
-    /// Unlike a write of the file, its removal cannot fail unnoticed.
-    fn remove_progress(&self) {
-        if self.is_progress_stored.take() {
-            self.effect(Effect::StoreProgress(None));
-        }
-    }
-
-    /// Remembers a round, unless it is known: a repeated step must not bring lost tokens back.
-    pub fn join_round(&self, joined: Joined) {
-        let mut progress = self.progress.borrow_mut();
-        if progress.joined.iter().any(|known| known.round.id == joined.round.id) {
-            return;
-        }
-        if progress.joined.len() >= limits::JOINED_MAX {
-            progress.joined.remove(0);
-            progress.loss_counter.process = progress.loss_counter.process.wrapping_add(1);
-            self.remove_progress();
-        }
-        progress.joined.push(joined);
-        drop(progress);
-        self.store_progress();
-    }
-
-    /// Returns whether `pledges` are durable.
-    pub async fn store_pledges(&self) -> bool {
-        let (reply, is_stored) = Reply::pair();
-        self.effect(Effect::StorePledges { pledges: Box::new(self.pledges.borrow().clone()), reply });
-        is_stored.await == Ok(true)
-    }
-
-    /// Stores `progress`, so that the running round outlasts a restart. An earlier release would not remove the file after
-    /// a loss, so none is written while the upgrade can be undone.
-    pub fn store_progress(&self) {
-        if self.is_progress_durable.get() && self.ring.borrow().has_epochs() {
-            self.is_progress_stored.set(true);
-            let mut progress = Box::new(self.progress.borrow().clone());
-            progress.lists_spent = self.ring.borrow().forgets_history();
-            if !progress.lists_spent {
-                progress.spent = Default::default();
-            }
-            self.effect(Effect::StoreProgress(Some(progress)));
-        }
-    }
-
     /// Requests of peers that the budget can answer in time.
     pub fn served_max(&self) -> usize {
         let times = usize::try_from(self.budget.get() / limits::BUDGET_MIN).unwrap_or(usize::MAX);
         times.saturating_mul(limits::SERVED_MAX).clamp(limits::SERVED_MAX, limits::SERVED_AT_ALL_MAX)
     }
 
-    /// Requests that a comparison with this peer may have under way. Earlier releases serve `limits::SERVED_MAX` in all.
+    /// Requests that a comparison with this peer may have under way.
     pub fn lanes_to(&self, peer: NodeId) -> usize {
-        let ring = self.ring.borrow();
-        match ring.are_distant(peer, self.me) {
-            false => 1,
-            true if ring.has_epochs() => self.served_max() / 2,
-            true => limits::SERVED_MAX / 2,
-        }
+        if self.ring.borrow().are_distant(peer, self.me) { self.served_max() / 2 } else { 1 }
     }
 
     /// Joins `seal` into the seals of these tables. Returns whether this node has stored that; others may lack it still.

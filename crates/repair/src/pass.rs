@@ -72,8 +72,6 @@ pub struct Control<'a> {
 /// The link between a seal round and its pass, which compares only unsealed data.
 pub struct InRound<'a> {
     pub scope: &'a round::Scope,
-    /// Whether large partitions are finished before the next table, because only one position is stored.
-    pub keeps_order: bool,
     pub steer: &'a Cell<Steer>,
     /// Takes the rest of the pass, once in `limits::TICK`.
     pub report: &'a dyn Fn(Rest),
@@ -121,10 +119,9 @@ impl Pass {
         Pass { aside, coverage, ..Pass::of_recent_data(node, peer) }
     }
 
-    /// A pass that leaves sealed data alone, if the peer can.
+    /// A pass that leaves sealed data alone.
     fn of_recent_data(node: &Node, peer: NodeId) -> Pass {
-        let part = if node.ring().compares_recent() { Part::Recent } else { Part::All };
-        Pass { part, ..Pass::new(peer, background_tables(node)) }
+        Pass { part: Part::Recent, ..Pass::new(peer, background_tables(node)) }
     }
 
     /// The pass that compares the `rest` of a round's scope.
@@ -210,9 +207,6 @@ impl Pass {
         &mut self,
         terms: Terms<'_>,
     ) -> Result<Option<(TableId, TokenSet, Option<Unfinished>)>, CompareError> {
-        if let Some((id, unfinished)) = self.aside.pop_front_if(|_| terms.round.is_some_and(|it| it.keeps_order)) {
-            return Ok(Some((id, single(unfinished.key.token).into(), Some(unfinished))));
-        }
         if self.begun.is_empty() && self.tables.is_empty() && self.part == Part::Recent {
             self.begin_sweep(terms.node).await?;
         }
@@ -330,8 +324,7 @@ impl Pass {
             let exchange = if data == Data::All { exchange } else { exchange.of_data(data) };
             return if self.coverage.is_some() { exchange.in_background() } else { exchange };
         }
-        let is_closed =
-            closed::is_compared_closed(&terms.node.ring(), scope.seal) && !terms.whole_tables.contains(&scope.table);
+        let is_closed = closed::is_compared_closed(scope.seal) && !terms.whole_tables.contains(&scope.table);
         exchange.of_round(if is_closed { Data::Unsealed } else { Data::All })
     }
 

@@ -33,8 +33,6 @@ pub fn holds(node: &Node, scope: Scope, tokens: &TokenSet) -> bool {
     scope.ring_version <= version && tokens.spans().iter().all(|span| has_owners(*span) && has_seal(*span))
 }
 
-/// Earlier releases answer only under their own version of the ring.
 fn owned_since(node: &Node, span: TokenSpan) -> u64 {
-    let ring = node.ring.borrow();
-    if ring.forgets_history() { ring.all_owned_since(span.first, span.last) } else { ring.version }
+    node.ring.borrow().all_owned_since(span.first, span.last)
 }

@@ -26,12 +26,10 @@ pub async fn of_short_owners(node: &Node, id: TableId, short: BTreeSet<NodeId>, 
     if !node.submit(Command::AdvanceSeals { scope, seal, remembers: None, lacks_words: false }).await {
         return false;
     }
-    if ring.compares_recent() {
-        // Hashes from before the loss would hide it. An owner that does not answer is left to the sweep.
-        let all = kula_types::TokenSpan::ALL;
-        let forget = ForgetHashes { ranges: vec![Tokens { first: all.first, last: all.last }] };
-        join_all(short.iter().map(|owner| node.ask(*owner, &forget))).await;
-    }
+    // Hashes from before the loss would hide it. An owner that does not answer is left to the sweep.
+    let all = kula_types::TokenSpan::ALL;
+    let forget = ForgetHashes { ranges: vec![Tokens { first: all.first, last: all.last }] };
+    join_all(short.iter().map(|owner| node.ask(*owner, &forget))).await;
     node.note(Note::Voided { table: id, short });
     true
 }

@@ -96,6 +96,6 @@ impl AdoptionTerms {
         if seals.any(|(span, known)| table.seals_over(span).any(|(_, now)| now.version() > known.version())) {
             return Err(AdoptionRefused::Outdated);
         }
-        if !self.is_logged && logs_changes(ring, schema, table.id) { Err(AdoptionRefused::Logged) } else { Ok(()) }
+        if !self.is_logged && logs_changes(schema, table.id) { Err(AdoptionRefused::Logged) } else { Ok(()) }
     }
 }

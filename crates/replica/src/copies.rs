@@ -24,13 +24,12 @@ pub(crate) struct Compared {
 /// Whether a write belongs in the change log. The data of a transfer is left out, because its previous replica has logged it.
 /// Without a transfer, a stream is a restore.
 pub(crate) fn is_change(view: View<'_>, table: TableId, origin: Origin) -> bool {
-    logs_changes(view.ring, view.schema, table) && !(origin == Origin::Stream && view.ring.transfer.is_some())
+    logs_changes(view.schema, table) && !(origin == Origin::Stream && view.ring.transfer.is_some())
 }
 
 /// Whether the table has a change feed or an archive.
-pub fn logs_changes(ring: &Ring, schema: &Schema, table: TableId) -> bool {
+pub fn logs_changes(schema: &Schema, table: TableId) -> bool {
     schema.table(table).is_some_and(|table| table.options.cdc_since().is_some() || schema.archives(table))
-        && ring.logs_changes()
 }
 
 /// Sends the new records of the batch log to the change log: all while a backup keeps them, and else those of archived tables.
@@ -67,9 +66,9 @@ pub(crate) fn for_log_alone(ReplicaRequest { op, reply, .. }: ReplicaRequest) ->
     Some(write)
 }
 
-/// Whether a change is kept apart from clients' writes, which cluster format 6 allows.
-pub(crate) fn is_bulk(view: View<'_>, origin: Origin) -> bool {
-    matches!(origin, Origin::Comparison(_) | Origin::Stream) && view.ring.forgets_history()
+/// Whether a change is kept apart from clients' writes.
+pub(crate) fn is_bulk(origin: Origin) -> bool {
+    matches!(origin, Origin::Comparison(_) | Origin::Stream)
 }
 
 /// Takes the copies for the change log out of a batch, and returns them with their mutations.

@@ -27,7 +27,6 @@ pub mod search;
 pub mod verbs;
 mod votes;
 
-pub use actor::released::{Op, Outcome, OutcomeReply, Request};
 pub use actor::{ReplicaActor, Replicas, Spawn, spawn, spawn_with};
 pub use adoption::{Adopt, AdoptionRefused, AdoptionTerms, adopt_all};
 pub use copies::logs_changes;

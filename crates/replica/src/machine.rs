@@ -222,7 +222,6 @@ impl Machine {
             // A range is read from all shards, so there is no shard to check.
             ReplicaOp::ReadRange { table, after, through, partitions_max, bytes_max, seals } => {
                 let range = Range { table, after, through, partitions_max, bytes_max };
-                let seals = seals.filter(|_| view.ring.forgets_history());
                 let unknown = |table| seal::unknown_to_scan(table, seals.as_deref()?);
                 match self.check_readable(view, table).map(unknown) {
                     Ok(None) => effects.ranges.push(RangeOp { range, seals, reply }),
@@ -256,8 +255,7 @@ impl Machine {
         };
         let unknown = of_schema.and_then(|table| seal::unknown_to_read(table, token, sealed?));
         // A snapshot is purged as it was under the seal of its first read.
-        if let Some(own) = unknown.filter(|_| view.ring.forgets_history() && !matches!(as_of, Some(AsOf::Snapshot(_))))
-        {
+        if let Some(own) = unknown.filter(|_| !matches!(as_of, Some(AsOf::Snapshot(_)))) {
             effects.told.push((reply, Response::Sealed(own)));
             return Ok(());
         }
@@ -362,7 +360,7 @@ fn shard_write(view: View<'_>, decoded: Mutation, encoded: Bytes, origin: Origin
         _ => None,
     };
     write.is_change = copies::is_change(view, write.mutation.table, origin);
-    write.is_bulk = copies::is_bulk(view, origin);
+    write.is_bulk = copies::is_bulk(origin);
     write
 }
 

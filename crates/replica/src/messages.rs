@@ -110,10 +110,10 @@ pub struct ReplicaRead {
     pub table: TableId,
     pub key: PartitionKey,
     pub slice: Slice,
-    /// The parts of `slice` that are wanted; None for all of it. Peers understand that from cluster format 7 on.
+    /// The parts of `slice` that are wanted; None for all of it.
     pub slices: Option<Slices>,
     pub wanted: Wanted,
-    /// Whether a `Wanted::Page` is answered by its digest. Peers understand that from cluster format 6 on.
+    /// Whether a `Wanted::Page` is answered by its digest.
     pub digests_page: bool,
     /// The coordinator's time for deciding visibility. A replica never uses its own clock for that.
     pub now: Timestamp,

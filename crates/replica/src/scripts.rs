@@ -527,14 +527,14 @@ fn only_requests_for_keys_that_have_moved_need_the_newest_ring() {
 }
 
 #[test]
-fn a_scan_is_told_of_a_seal_that_came_while_the_shards_were_read_unless_the_upgrade_is_open() {
+fn a_scan_is_told_of_a_seal_that_came_while_the_shards_were_read() {
     let (before, _) = schema();
     let (table, mut after) = (before.resolve("kv", "lww").unwrap().id, before.clone());
     let sealed = Some(kula_types::Horizon { epoch: 1, date: at(0) });
     after.join(after.advance_seals(&[table], kula_types::Seal { sealed, ..Default::default() }));
     let digest = after.table(table).unwrap().sealed_digest();
-    for (format, seals, is_told) in [(6, vec![], true), (6, vec![7, digest], false), (5, vec![], false)] {
-        let ring = Ring::new(kula_placement::RingFacts { format, ..ring().facts().clone() }).unwrap();
+    for (seals, is_told) in [(vec![], true), (vec![7, digest], false)] {
+        let ring = ring();
         let (first, seals, (reply, answer)) = (DecoratedKey::before(Token::MIN), Some(seals), Reply::pair());
         let op =
             ReplicaOp::ReadRange { table, after: first, through: Token::MAX, partitions_max: 1, bytes_max: 1, seals };

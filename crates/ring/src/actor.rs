@@ -212,7 +212,6 @@ impl Actor for RingActor {
         if let Some(error) = self.unreadable.take() {
             return ctx.fence(error.to_string());
         }
-        // The format comes first, because a ring without it means format 1.
         self.parts.gossip.announce(FactKey::FORMAT, vec![kula_placement::form::FORMAT_NEWEST].into());
         let (key, value) = self.machine.announcement();
         self.parts.gossip.announce(key, value);

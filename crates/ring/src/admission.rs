@@ -30,5 +30,6 @@ pub fn admission(ring: &Ring, known: &BTreeMap<NodeId, PeerView>) -> Admission {
         _ => None,
     });
     let successors = successors.collect();
-    Admission { cluster: Some(ring.cluster), ring_version: ring.version, members, strangers, successors }
+    let (cluster, refuses_last_release) = (Some(ring.cluster), !ring.admits_last_release());
+    Admission { cluster, ring_version: ring.version, members, strangers, successors, refuses_last_release }
 }

@@ -49,12 +49,6 @@ fn read(disk: &dyn Disk) -> Result<Option<Acceptor>, RingError> {
     Ok(Some(Acceptor { version, promised, vote, lost_votes }))
 }
 
-/// Creates the file without a promise, unless it exists. Release 0.3.0 reads it before it writes under `--accept-loss`, so
-/// an encrypted directory needs one to stop that release.
-pub fn create(disk: &dyn Disk) -> Result<(), RingError> {
-    if disk.exists(FILE)? { Ok(()) } else { store(disk, &Acceptor::of(0)) }
-}
-
 /// Notes that this directory may lack votes, before anything else of a loss is accepted. A damaged file is replaced. A sole
 /// member is marked too, because its directory may be a copy from before the cluster grew.
 pub fn mark_votes_lost(disk: &dyn Disk) -> Result<(), RingError> {

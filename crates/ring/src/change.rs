@@ -104,13 +104,13 @@ impl RingChange {
                 keyspaces.extend(restored.clone());
                 return with_restored(ring, keyspaces, context_keys);
             }
-            RingChange::Renew => return Ok(Some(ring.with_facts(ring.facts().next())?)),
+            RingChange::Renew => return Ok(Some(Ring::new(ring.facts().next())?)),
             RingChange::RaiseFormat { format, .. } if ring.format >= *format => return Ok(None),
             RingChange::RaiseFormat { format, version } => {
                 if ring.version != *version {
                     return Err(RingError::Contested);
                 }
-                return Ok(Some(ring.with_facts(RingFacts { format: *format, ..ring.facts().next() })?));
+                return Ok(Some(Ring::new(RingFacts { format: *format, is_converted: false, ..ring.facts().next() })?));
             }
             RingChange::Stage(change) if ring.staged.contains(change) => return Ok(None),
             RingChange::Stage(change) => return Ok(Some(ring.with_staged(change.clone())?)),
@@ -146,7 +146,7 @@ impl RingChange {
         // A node with an earlier ring lacks these settings and may ask other owners, so no earlier version stays valid.
         let owned_since = Vec::new();
         let version = ring.version + 1;
-        Ok(Some(ring.with_facts(RingFacts { version, keyspaces, owned_since, ..ring.facts().clone() })?))
+        Ok(Some(Ring::new(RingFacts { version, keyspaces, owned_since, ..ring.facts().clone() })?))
     }
 }
 
@@ -177,7 +177,7 @@ fn with_restored(
         return Ok(None);
     }
     let (context_keys, owned_since) = (context_keys.to_vec(), Vec::new());
-    Ok(Some(ring.with_facts(RingFacts { keyspaces, context_keys, owned_since, ..ring.facts().next() })?))
+    Ok(Some(Ring::new(RingFacts { keyspaces, context_keys, owned_since, ..ring.facts().next() })?))
 }
 
 fn with_facts(ring: &Ring, node: NodeId, name: &str, address: &str) -> Result<Option<Ring>, RingError> {
@@ -189,7 +189,7 @@ fn with_facts(ring: &Ring, node: NodeId, name: &str, address: &str) -> Result<Op
         return Ok(None);
     }
     (member.name, member.address) = (name.to_owned(), address.to_owned());
-    Ok(Some(ring.with_facts(RingFacts { nodes, ..ring.facts().next() })?))
+    Ok(Some(Ring::new(RingFacts { nodes, ..ring.facts().next() })?))
 }
 
 /// Whether some key has other owners with these settings.

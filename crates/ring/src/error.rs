@@ -34,6 +34,11 @@ pub enum RingError {
         "this cluster hashes keys with {found}, the configuration says {configured}; a cluster's partitioner never changes: set partitioner = \"{found}\""
     )]
     OtherPartitioner { found: Partitioner, configured: Partitioner },
+    /// The cluster was not finalized under the last release.
+    #[error(
+        "the cluster has format {format}, and this release runs only in a cluster that was finalized under 0.5.0 or converted"
+    )]
+    TooOld { format: u8 },
     /// The file is damaged or was written by a newer version; the source says which.
     #[error("the ring cannot be read: {0}")]
     Unreadable(#[from] StateError),

@@ -28,6 +28,8 @@ pub struct Join {
     /// The data directory belongs to a cluster already. If its ring was lost, this node gets the ring from the others
     /// and never forms one.
     pub is_bound: bool,
+    /// The newest cluster format that this node gives a first ring. Simulations lower it, to begin as the last release does.
+    pub format_max: u8,
 }
 
 /// The other nodes, as this node sees them.
@@ -324,7 +326,10 @@ mod tests {
         let other = NodeView { node: node(2), up: true, down: false, ring_version: 0, founder: Some(node(2).id) };
         let view = ClusterView { nodes: vec![other], links: Vec::new(), seeds: seeds.iter().map(state).collect() };
         let seeds = seeds.iter().map(|(seed, _)| (*seed).into()).collect();
-        let (join, waited) = (Join { seeds, expect, partitions: 256, is_bound: false }, Duration::from_secs(60));
+        let (join, waited) = (
+            Join { seeds, expect, partitions: 256, is_bound: false, format_max: kula_placement::form::FORMAT_NEWEST },
+            Duration::from_secs(60),
+        );
         let me = &node(1);
         Founding { me, join: &join, view: &view, founder: None, waited, was_bound: false, since_newcomer: waited }
             .choose()

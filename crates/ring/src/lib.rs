@@ -37,7 +37,7 @@ pub use acceptor::{Acceptor, LostVotes};
 pub use actor::{RingActor, Spawn, draw, spawn};
 pub use admission::admission;
 pub use adopt::NotAdopted;
-pub use ballots::{create as create_ballots, load as load_ballots, mark_votes_lost};
+pub use ballots::{load as load_ballots, mark_votes_lost, store as store_ballots};
 pub use change::{RingChange, moves_data};
 pub use error::RingError;
 pub use founding::{ClusterView, Join, JoinView, Link, LinkStatus, NodeView, Removed};
@@ -45,7 +45,10 @@ pub use machine::{CommitId, Effect, Event, Machine, MachineInit, Notice, PeerMes
 pub use member_tracker::{Changes, MemberTracker, Members};
 pub use messages::{Commit, Get, JoinHandle, Pull, RingChanged, RingHandle, Subscribe};
 pub use peer_messages::PeerRequests;
-pub use state::{BUILT_IN, FoundingRandoms, OpenOptions, give_up, load, load_checked, open, sole_member, store};
+pub use state::{
+    BUILT_IN, FoundingRandoms, OpenOptions, give_up, load, load_bytes, load_checked, open, sole_member, store,
+    store_bytes,
+};
 
 /// The state files of the ring, in the root of the data directory.
 pub const STATE_FILES: [&str; 2] = [state::FILE, ballots::FILE];

@@ -83,8 +83,7 @@ fn waits_for_nothing() -> Join {
 
 impl World {
     fn new(seed: u64, size: usize) -> World {
-        // From format 6 on, rings travel as patches.
-        World::in_format(seed, size, [6, 6, 5, 5, 8, 8, 8, 8][usize::try_from(seed % 8).unwrap()])
+        World::in_format(seed, size, if seed % 8 < 4 { 7 } else { 8 })
     }
 
     fn in_format(seed: u64, size: usize, format: u8) -> World {

@@ -25,7 +25,7 @@ pub(crate) enum Unfit {
 
 #[derive(Default)]
 pub(crate) struct Patches {
-    /// The stored forms of the latest rings in force, by decree. Empty before format 6, whose members know no patches.
+    /// The stored forms of the latest rings in force, by decree.
     bases: BTreeMap<u64, Bytes>,
     /// The last patch that was made, because all members get the same one.
     last: Option<Packed>,
@@ -39,7 +39,7 @@ struct Packed {
 
 impl Patches {
     pub fn remember(&mut self, ring: &Ring) {
-        if ring.forgets_history() {
+        if !ring.is_none() {
             self.bases.extend(state::to_bytes(ring).map(|bytes| (ring.decree(), bytes)));
         }
         if self.bases.len() > limits::PATCH_BASES_MAX {
@@ -101,7 +101,7 @@ mod tests {
         RingChange,
         scripts::{drawn, node, none, ring_of},
     };
-    use kula_placement::{Partitions, Phase, PhaseStep, RingFacts, RingNode, StagedChange};
+    use kula_placement::{Partitions, Phase, PhaseStep, RingNode, StagedChange};
 
     fn knowing(ring: &Ring) -> Patches {
         let mut patches = Patches::default();
@@ -160,10 +160,8 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_that_may_be_of_an_earlier_release_gets_the_whole_ring() {
+    fn a_peer_without_a_ring_gets_the_whole_ring() {
         let (ring, bytes) = (ring_of(3), state::to_bytes(&ring_of(4)).unwrap());
-        let upgrading = Ring::new(RingFacts { format: 5, ..ring.facts().clone() }).unwrap();
-        assert_eq!(knowing(&upgrading).pack(bytes.clone(), 1), bytes);
         assert_eq!(knowing(&ring).pack(bytes.clone(), 0), bytes);
     }
 }

@@ -70,6 +70,7 @@ pub(crate) fn none() -> Ring {
 /// With the seeds n`first`, n`first + 1` and so on.
 pub(crate) fn join(first: u128, expect: u32, seeds: u128) -> Join {
     Join {
+        format_max: kula_placement::form::FORMAT_NEWEST,
         seeds: (first..first + seeds).map(|number| node(number).address).collect(),
         expect: Some(expect),
         partitions: 256,
@@ -613,9 +614,9 @@ fn the_first_ring_has_the_founders_partitions_and_a_format_that_all_know() {
     let mut machine = machine(1, none(), Join { partitions: 512, ..join(1, 2, 1) });
     let other = NodeView { node: node(2), up: true, down: false, ring_version: 0, founder: Some(node(1).id) };
     let cluster_view = ClusterView { nodes: vec![other], ..ClusterView::default() };
-    machine.see_formats([6, 5].into_iter());
+    machine.see_formats([8, 7].into_iter());
     machine.step(Mono::default(), 0.0, Event::Tick { cluster_view }, &mut Vec::new());
-    assert!(matches!(machine.to_store(), Some(ToStore::Ring(ring)) if (ring.partitions, ring.format) == (512, 5)));
+    assert!(matches!(machine.to_store(), Some(ToStore::Ring(ring)) if (ring.partitions, ring.format) == (512, 7)));
     let counts = [1, 4, 5, 12, 36, 256].map(|nodes| kula_placement::Partitions::for_nodes(nodes).count());
     assert_eq!(counts, [256, 256, 512, 1_024, 4_096, 16_384]);
 }

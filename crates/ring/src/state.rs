@@ -14,7 +14,7 @@ use kula_disk::{
 use kula_fault::{Mutant, planted};
 use kula_placement::{
     KeyspaceSettings, Partitioner, Ring, RingContextKey, RingFacts, RingNode, Secret, TransferError,
-    form::{FORMAT_IMPLIED, FORMAT_NEWEST, RingForm},
+    form::{FORMAT_IMPLIED, FORMAT_NEWEST, FORMAT_OLDEST, RingForm},
 };
 use kula_types::{ClusterId, Name, NodeId};
 
@@ -145,8 +145,18 @@ fn file_format(cluster_format: u8) -> Format {
 }
 
 pub fn load(disk: &dyn Disk) -> Result<Option<Ring>, RingError> {
+    load_bytes(disk)?.map(|bytes| from_bytes(&bytes)).transpose()
+}
+
+/// The stored form of the ring, of any cluster format.
+pub fn load_bytes(disk: &dyn Disk) -> Result<Option<Vec<u8>>, RingError> {
     let stored = atomic::read_since(disk, FILE, file_format(FORMAT_NEWEST), file_format(FORMAT_IMPLIED).version)?;
-    stored.map(|stored| from_bytes(&stored.payload)).transpose()
+    Ok(stored.map(|stored| stored.payload))
+}
+
+/// Stores the form of a ring in a file that no earlier release opens.
+pub fn store_bytes(disk: &dyn Disk, ring: &[u8]) -> Result<(), RingError> {
+    Ok(atomic::write_atomic(disk, FILE, file_format(FORMAT_NEWEST), ring)?)
 }
 
 /// The node and the cluster of this directory, if the node is the only member.
@@ -164,7 +174,8 @@ pub fn store(disk: &dyn Disk, ring: &Ring) -> Result<(), RingError> {
     if planted(Mutant::RingNotStored) {
         return Ok(());
     }
-    Ok(atomic::write_atomic(disk, FILE, file_format(ring.format), &to_bytes(ring)?)?)
+    let format = if ring.admits_last_release() { FORMAT_OLDEST } else { FORMAT_NEWEST };
+    Ok(atomic::write_atomic(disk, FILE, file_format(format), &to_bytes(ring)?)?)
 }
 
 /// The encoding in which a ring is stored, sent and voted on. Equal rings have equal bytes.
@@ -172,7 +183,8 @@ pub(crate) fn to_bytes(ring: &Ring) -> Result<Bytes, RingError> {
     Ok(serde_json::to_vec(&RingForm::from(ring))?.into())
 }
 
+/// Every ring that a node takes from its disk or from a peer passes here, so none is older than the last release's.
 pub(crate) fn from_bytes(bytes: &[u8]) -> Result<Ring, RingError> {
-    let form: RingForm = serde_json::from_slice(bytes)?;
-    Ok(Ring::try_from(form)?)
+    let ring = Ring::try_from(serde_json::from_slice::<RingForm>(bytes)?)?;
+    if ring.is_runnable() { Ok(ring) } else { Err(RingError::TooOld { format: ring.format }) }
 }

@@ -40,8 +40,6 @@ pub enum ChangeError {
     NativeType { name: Identifier },
     #[error(transparent)]
     Type(#[from] TypeError),
-    #[error("the option {option} needs a newer cluster format; run `kula upgrade finalize` first")]
-    NotFinalized { option: &'static str },
     #[error("{feature} need a newer cluster format; run `kula upgrade finalize` first")]
     FeatureNotFinalized { feature: &'static str },
     /// An index, or a change of a user type, breaks a rule.

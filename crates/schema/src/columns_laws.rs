@@ -73,7 +73,7 @@ fn drop_of(name: &str) -> TableChange {
 /// A schema with a user type, and a table that uses it.
 fn shop() -> Schema {
     let first = Schema::first();
-    let fields = vec![Field { name: ident("Zip"), ty: Type::TEXT }];
+    let fields = vec![Field::new(ident("Zip"), Type::TEXT)];
     let (delta, _) = first.create_type(&kv(), &ident("address"), fields, at(5)).unwrap();
     let schema = joined(first, &delta);
     let others = ["static owner text", "home frozen<address>", "tags set<text>"];
@@ -143,7 +143,7 @@ proptest! {
                 }
                 Step::CreateType(node, name, wide) => {
                     let fields = ["x", "y"][..if wide { 2 } else { 1 }].iter();
-                    let fields = fields.map(|name| Field { name: ident(name), ty: Type::TEXT }).collect();
+                    let fields = fields.map(|name| Field::new(ident(name), Type::TEXT)).collect();
                     nodes[node].create_type(&kv(), &name, fields, at(now)).map(|(delta, _)| (node, delta))
                 }
                 Step::DropType(node, name) => nodes[node].drop_type(&kv(), &name).map(|delta| (node, delta)),
@@ -253,8 +253,7 @@ fn columns_that_cannot_be_are_refused_by_their_reason() {
         "column n is a counter, and the others are not; a table has only counters beside its key, or none"
     );
     assert!(refused(&["k int"], &[], &["static s int"]).contains("no clustering column"));
-    let foreign =
-        UserType { keyspace: kv(), name: ident("other"), fields: vec![Field { name: ident("x"), ty: Type::TEXT }] };
+    let foreign = UserType { keyspace: kv(), name: ident("other"), fields: vec![Field::new(ident("x"), Type::TEXT)] };
     let column = NewColumn { name: ident("v"), ty: Type::user(foreign).unwrap() };
     let change = TableChange::AddColumns(vec![(column, ColumnKind::Regular)]);
     assert!(matches!(altered(&schema, &change, 9), Err(ChangeError::Column(ColumnError::UnknownType { .. }))));

@@ -55,7 +55,7 @@ mod tests {
     #[test]
     fn a_claim_ends_with_its_type_in_any_era_and_that_of_a_newer_type_stays() {
         let kv = "kv".parse().unwrap();
-        let field = |name: &str| Field { name: name.parse().unwrap(), ty: Type::TEXT };
+        let field = |name: &str| Field::new(name.parse().unwrap(), Type::TEXT);
         let claim = |schema: &mut Schema, name: &str| {
             let name = name.parse().unwrap();
             schema.join(schema.create_type(&kv, &name, vec![field("a")], Timestamp::MIN).unwrap().0);

@@ -1,7 +1,7 @@
 //! The type and time of a dropped column, which the schema records from cluster format 4 on.
 
 use crate::{ChangeError, ColumnKind, Schema, Table, TableChange};
-use kula_types::{ColumnId, Name, TableId, Timestamp};
+use kula_types::{Name, TableId, Timestamp};
 use kula_values::{Identifier, Type};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, sync::Arc};
@@ -36,22 +36,9 @@ impl Schema {
         Ok((Schema::of_tables([table.clone()]), table))
     }
 
-    /// The dropped columns whose cells storage may forget. Earlier releases would repair them back, so a table must show
-    /// by a recorded drop or a seal round that the cluster has format 4.
-    pub fn columns_to_forget(&self) -> BTreeMap<TableId, Arc<[ColumnId]>> {
-        self.tables_that_forget_columns()
-            .map(|table| (table.id, table.dropped_columns.keys().copied().collect()))
-            .collect()
-    }
-
-    /// As `columns_to_forget`, with the columns that the schema no longer lists.
+    /// The dropped columns whose cells storage may forget, with those that the schema no longer lists.
     pub fn dropped_columns(&self) -> BTreeMap<TableId, kula_lattice::ColumnSet> {
-        self.tables_that_forget_columns().map(|table| (table.id, table.dropped_ids())).collect()
-    }
-
-    fn tables_that_forget_columns(&self) -> impl Iterator<Item = &Arc<Table>> {
-        let tables = self.tables().filter(|table| table.has_dropped_columns());
-        tables.filter(|table| self.eras().is_some() || table.retention.is_some() || !table.column_drops().is_empty())
+        self.tables().filter(|table| table.has_dropped_columns()).map(|table| (table.id, table.dropped_ids())).collect()
     }
 }
 

@@ -33,7 +33,7 @@ fn toggle(schema: &Schema, kind: u8, keyspace: &str, name: &str, now: i64) -> Op
     let delta = match kind {
         0 => schema.drop_keyspace(&"other".parse().unwrap()),
         1 => create(called.clone()).map(|it| it.0).or_else(|_| schema.drop_table(&home, &called.into())),
-        2 => (schema.create_type(&home, &part, vec![Field { name: part.clone(), ty: Type::TEXT }], now).map(|it| it.0))
+        2 => (schema.create_type(&home, &part, vec![Field::new(part.clone(), Type::TEXT)], now).map(|it| it.0))
             .or_else(|_| schema.drop_type(&home, &part)),
         3 => alter(TableChange::AddColumns(vec![(
             NewColumn { name: part.clone(), ty: Type::TEXT },
@@ -153,5 +153,5 @@ fn ten_times_the_history_leaves_a_schema_of_the_same_size() {
 fn a_schema_warns_before_its_bound_and_names_the_way_back() {
     let schema = Schema::first();
     assert!(schema.warnings(2 * schema.bytes()).is_empty());
-    assert!(schema.warnings(schema.bytes() + 1).concat().contains("kula upgrade finalize"));
+    assert!(schema.warnings(schema.bytes() + 1).concat().contains("once every member is up"));
 }

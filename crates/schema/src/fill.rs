@@ -21,10 +21,7 @@ impl Schema {
     /// A sentence for each bound of which more than four fifths are used, with the way back.
     pub fn warnings(&self, bytes_max: usize) -> Vec<String> {
         let dropping = "drop those that are not needed";
-        let forgetting = match self.facts.eras {
-            None => "dropped ones are forgotten after `kula upgrade finalize`",
-            Some(_) => "dropped ones are forgotten once every member is up, or has been removed",
-        };
+        let forgetting = "dropped ones are forgotten once every member is up, or has been removed";
         let mut warnings = Vec::new();
         let mut check = |owner: &dyn Fn() -> String, used: usize, max: usize, what: &str, next: &str| {
             if used > max / 5 * 4 {

@@ -39,11 +39,6 @@ impl Schema {
 }
 
 impl Table {
-    /// As `Schema::columns_for`, where no field of a user type may have been renamed.
-    pub fn columns_in(&self, target: &Table) -> Result<BTreeMap<ColumnId, ColumnId>, ChangeError> {
-        Schema::default().columns_for(&Schema::default(), self, target)
-    }
-
     fn key(&self) -> impl Iterator<Item = &KeyColumn> {
         self.partition_key.iter().chain(&self.clustering)
     }

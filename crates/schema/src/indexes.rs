@@ -3,7 +3,7 @@
 use crate::{ChangeError, ColumnKind, Schema, Table, TableKind, canonical::Canonical, change::impossible, limits};
 use kula_index::limits::APPROXIMATE_ELEMENTS_MIN;
 use kula_index::{Analyzer, Form, Index, IndexId, Part, SearchMode, Secondary, Similarity, Source};
-use kula_types::{ColumnId, TableId, Timestamp};
+use kula_types::{ColumnId, Timestamp};
 use kula_values::{Identifier, Native, Type};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, sync::Arc};
@@ -248,11 +248,6 @@ impl Table {
         Ok((index, mode))
     }
 
-    /// Whether this is an index of vectors with codes.
-    pub fn keeps_codes(&self, index: IndexId) -> bool {
-        self.index_secondaries().any(|own| own.id() == index && own.codes().is_some())
-    }
-
     /// The indexes as storage keeps them.
     pub(crate) fn index_secondaries(&self) -> impl Iterator<Item = Secondary> {
         let indexes = self.indexes().filter_map(|(_, definition)| self.index_with_mode(definition).ok());
@@ -342,16 +337,6 @@ impl Schema {
     pub fn table_of_index(&self, keyspace: &str, index: &str) -> Option<&Arc<Table>> {
         let mut tables = self.tables_of(keyspace).map(|(_, table)| table);
         tables.find(|table| table.indexes().any(|(name, _)| name.as_str() == index))
-    }
-
-    /// The indexes of each table that has any: sorted by id, and each id once. Storage takes `secondaries`, which has the modes.
-    pub fn stored_indexes(&self) -> BTreeMap<TableId, Arc<[Index]>> {
-        let of = |table: &Arc<Table>| {
-            let indexes = table.indexes().filter_map(|(_, definition)| table.index(definition).ok());
-            let by_id: BTreeMap<IndexId, Index> = indexes.map(|index| (index.id, index)).collect();
-            (!by_id.is_empty()).then(|| (table.id, by_id.into_values().collect()))
-        };
-        self.tables().filter_map(of).collect()
     }
 }
 

@@ -114,7 +114,7 @@ impl Schema {
             let new = match present(&chosen) {
                 Some(new) => new,
                 None => {
-                    let field = |field: &Field| Field { name: field.name.clone(), ty: replaced(&field.ty, &types) };
+                    let field = |field: &Field| field.with_type(replaced(&field.ty, &types));
                     let fields = old.fields.iter().map(field).collect();
                     let (created, new) =
                         next.create_type(&table.keyspace, &chosen, without_history(old, fields), now)?;

@@ -76,7 +76,7 @@ impl Schema {
         self.changing_seals(&[TableRanges::whole(tables.to_vec())], |state, _| state.seal.join(seal))
     }
 
-    /// As `advance_seals`, in a cluster whose rows carry epochs: a round that is sealed `now` also moves the purge horizons.
+    /// As `advance_seals`, but a round that is sealed `now` also moves the purge horizons.
     pub fn advance_seals_at(&self, tables: &[TableId], seal: Seal, now: Timestamp) -> Schema {
         let remembers = seal.sealed.map(|sealed| sealed.epoch);
         self.changing_seals(&[TableRanges::whole(tables.to_vec())], |state, rules| {

@@ -179,7 +179,7 @@ impl Schema {
         }
         let fields = [&present.fields[..], std::slice::from_ref(&field)].concat();
         self.check_fields(self.existing(keyspace)?, name, &fields)?;
-        let field = Field { ty: field.ty.redeclared(), ..field };
+        let field = field.with_type(field.ty.redeclared());
         let claim =
             FieldClaim { ty: definition.id, era: era_of(definition.generation), position: present.fields.len(), field };
 

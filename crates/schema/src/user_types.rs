@@ -102,7 +102,7 @@ impl Schema {
         self.check_fields(home, name, &fields)?;
         self.check_count("types", self.type_count(), limits::TYPES_MAX)?;
         let generation = self.next_type_generation(home, name);
-        let fields = fields.into_iter().map(|field| Field { ty: field.ty.redeclared(), ..field }).collect();
+        let fields = fields.into_iter().map(|field| field.with_type(field.ty.redeclared())).collect();
         let ty = UserType { keyspace: keyspace.clone(), name: name.clone(), fields };
         let definition = TypeDefinition::new(ty, home.generation, generation, created);
         let ty = definition.ty.clone();

@@ -28,13 +28,6 @@ pub enum Action {
     HandOff(u8),
     DropGuest(u8),
 
-    StoreRecord(u8, NodeId),
-    HintRecord(u8),
-    HandRecordOff(u8, NodeId),
-    SendChanges(u8),
-    ReplayBatch(u8),
-    ClearRecord(u8),
-
     BeginRead,
     Reply(NodeId),
     SendState(NodeId),
@@ -80,12 +73,6 @@ impl World {
             Action::StoreGuest(write) => self.store_guest(setup, write),
             Action::HandOff(write) => self.hand_off(setup, write),
             Action::DropGuest(write) => self.drop_guest(write),
-            Action::StoreRecord(write, node) => self.store_record(setup, write, node),
-            Action::HintRecord(write) => self.hint_record(write),
-            Action::HandRecordOff(write, node) => self.hand_record_off(write, node),
-            Action::SendChanges(write) => self.send_changes(setup, write),
-            Action::ReplayBatch(write) => self.replay_batch(write),
-            Action::ClearRecord(write) => self.clear_record(write),
             Action::BeginRead => self.begin_read(setup),
             Action::Reply(node) => self.reply(setup, node),
             Action::SendState(node) => self.send_state(setup, node),
@@ -149,13 +136,6 @@ impl Scenario {
                 actions.extend([Action::StoreGuest(write), Action::DropGuest(write)]);
             }
             actions.extend(plan.is_retried.then_some(Action::Retry(write)));
-            if plan.is_logged {
-                actions.extend([Action::SendChanges(write), Action::ReplayBatch(write), Action::ClearRecord(write)]);
-                actions.extend(NODES.map(|node| Action::StoreRecord(write, node)));
-            }
-            if let Some(target) = plan.hint_for.filter(|_| plan.is_logged) {
-                actions.extend([Action::HintRecord(write), Action::HandRecordOff(write, target)]);
-            }
         }
         actions
     }

@@ -20,7 +20,7 @@ impl World {
     /// The coordinator keeps a hint for an owner that did not answer. It cannot know whether that owner would refuse.
     pub(crate) fn store_hint(&mut self, write: u8) -> Option<()> {
         let write = self.write_mut(write)?;
-        require(write.request.is_some() && write.sent_under.is_some() && write.hint.is_none())?;
+        require(write.request.is_some() && write.hint.is_none())?;
         write.hint = Some(Hint::Kept);
         Some(())
     }
@@ -31,7 +31,7 @@ impl World {
         require(self.is_serving(setup, keeper))?;
         let opened = self[keeper].seal.opened;
         let write = self.write_mut(write)?;
-        require(write.sent_under.is_some() && write.hint.is_none())?;
+        require(write.hint.is_none())?;
         require(setup.allows(Rule::RefuseGuests, !write.delta.reaches_below(opened)))?;
         write.hint = Some(Hint::Kept);
         write.is_guest = true;
@@ -80,7 +80,7 @@ impl World {
     }
 
     pub(crate) fn keeps_hint(&self, node: NodeId) -> bool {
-        self.writes_of(node).any(|write| write.hint == Some(Hint::Kept) || write.record.is_hinted)
+        self.writes_of(node).any(|write| write.hint == Some(Hint::Kept))
     }
 
     /// The content of a node's guest tables.

@@ -19,7 +19,7 @@ pub enum Violation {
     Lost,
     /// Whole owners differ in a value below the seal, or could not agree even by exchanging all that they have.
     Diverged,
-    /// The fence has passed a logged batch that may be half done, so that it can never be finished.
+    /// A logged batch stays half done.
     HalfBatch,
     /// The fence has passed a client's write that is still in hand, although no disk failed and no node joined.
     WriteRefused,
@@ -85,13 +85,8 @@ impl World {
 
     fn check_fence(&self, setup: &Setup) -> Result<(), Violation> {
         let is_calm = !self.has_had_fault && !setup.scenario.is_n_joining;
-        for (write, plan) in self.writes.iter().zip(&setup.scenario.writes) {
-            let Some(write) = write.filter(|write| write.epoch < self.published.fenced) else { continue };
-            if plan.is_logged {
-                ensure(write.sent_under.is_none() || write.is_acknowledged, Violation::HalfBatch)?;
-            } else {
-                ensure(write.request.is_none() || !is_calm, Violation::WriteRefused)?;
-            }
+        for write in self.writes.iter().flatten().filter(|write| write.epoch < self.published.fenced) {
+            ensure(write.request.is_none() || !is_calm, Violation::WriteRefused)?;
         }
         Ok(())
     }

@@ -12,7 +12,6 @@
 //! The model shares no code with the store. It checks the design; the simulation checks the code.
 
 mod action;
-mod batch;
 pub mod batches;
 mod cell;
 mod disk;

@@ -71,7 +71,7 @@ impl World {
         match message {
             Message::Write(write) => {
                 let write = self.write(write)?;
-                require(self.serves(setup, node, write.sent_under?))?;
+                require(self.serves(setup, node, write.sent_under))?;
                 require(setup.allows(Rule::FenceWrites, !self.is_fenced(node, write.delta)))?;
                 Some(write.delta)
             }

@@ -17,8 +17,6 @@ use crate::{
 pub enum Step {
     Open,
     Requests,
-    HintedRecords,
-    Batches,
     Hints,
     Fence,
     Settle,
@@ -91,17 +89,7 @@ impl World {
         let horizon = self.published.opened;
         match round.step {
             Step::Open => setup.allows(Rule::AwaitOpened, self[member].seal.opened == horizon),
-            Step::Requests => {
-                setup.allows(Rule::DrainRequests, !self.has_awaited_request(member))
-                    && (setup.obeys(Rule::BatchesAfterRequests) || !self.has_record_below(member, horizon))
-            }
-            Step::HintedRecords => {
-                !setup.obeys(Rule::HintsBeforeBatches) || setup.allows(Rule::DrainHints, !self.keeps_hint(member))
-            }
-            Step::Batches => {
-                let is_done_already = !setup.obeys(Rule::BatchesAfterRequests);
-                is_done_already || setup.allows(Rule::DrainBatches, !self.has_record_below(member, horizon))
-            }
+            Step::Requests => setup.allows(Rule::DrainRequests, !self.has_awaited_request(member)),
             Step::Hints => {
                 setup.allows(Rule::DrainHints, !self.keeps_hint(member))
                     && setup.allows(Rule::DrainGuests, self.guests(member) == Cell::default())
@@ -120,9 +108,7 @@ impl World {
     fn begin_step_after(&mut self, finished: Step) -> Option<Step> {
         let next = match finished {
             Step::Open => Some(Step::Requests),
-            Step::Requests => Some(Step::HintedRecords),
-            Step::HintedRecords => Some(Step::Batches),
-            Step::Batches => Some(Step::Hints),
+            Step::Requests => Some(Step::Hints),
             Step::Hints => Some(Step::Fence),
             Step::Fence => Some(Step::Settle),
             Step::Settle => Some(Step::Compare),
@@ -132,7 +118,7 @@ impl World {
         match next {
             Some(Step::Requests | Step::Confirm) => self.await_requests(),
             Some(Step::Fence) => self.published.fenced = self.published.opened,
-            Some(Step::Open | Step::HintedRecords | Step::Batches | Step::Hints | Step::Settle | Step::Compare) => {}
+            Some(Step::Open | Step::Hints | Step::Settle | Step::Compare) => {}
             None => self.published.sealed = self.published.opened,
         }
         next

@@ -14,12 +14,6 @@ pub enum Rule {
     AwaitOpened,
     /// The round then waits for the requests that began before.
     DrainRequests,
-    /// No member looks for batch records before all have drained their requests.
-    BatchesAfterRequests,
-    /// The round waits for hints before it looks for batch records, and not only afterwards.
-    HintsBeforeBatches,
-    /// The round waits for logged batches.
-    DrainBatches,
     /// The round waits until hints are delivered.
     DrainHints,
     /// The round waits until guest tables are dropped.
@@ -43,8 +37,6 @@ pub enum Rule {
     CompareAllUnsealed,
     /// Coordinators stamp writes in the epoch of `opened`.
     StampAboveOpened,
-    /// A finder does not send a batch below `fenced`.
-    SkipFencedBatches,
     /// Replicas refuse a client's write below `fenced`.
     FenceWrites,
     /// A node that is new, or whose disk went back, serves nothing until it has the schema of a member.

@@ -16,8 +16,6 @@ pub struct Scenario {
     pub has_late_state: bool,
     /// Whether a message that a replica has admitted can wait on its way to storage.
     pub has_slow_storage: bool,
-    /// Whether a batch's record can stay in the network after its coordinator has given up, or its hint is delivered.
-    pub has_late_record: bool,
     /// One of these faults happens at most, on one of `faulty_nodes`.
     pub faults: Vec<Fault>,
     pub faulty_nodes: Vec<NodeId>,
@@ -36,8 +34,6 @@ pub struct WritePlan {
     pub level: Level,
     /// The owner for which the coordinator may keep a hint; at `Level::Any` also a guest.
     pub hint_for: Option<NodeId>,
-    /// Whether the write is one change of a logged batch.
-    pub is_logged: bool,
     /// Whether the client sends the write again with its Idempotency-Key, at any time after it was acknowledged.
     pub is_retried: bool,
 }

@@ -1,7 +1,6 @@
 //! A client's write at its coordinator .
 
 use crate::{
-    batch::Record,
     cell::{Cell, Stamp, Stamps},
     hint::Hint,
     node::{NodeId, NodeSet},
@@ -17,15 +16,14 @@ pub struct Write {
     pub coordinator: NodeId,
     pub epoch: Epoch,
     pub delta: Cell,
-    /// Version of the ring that the write was sent under; `None` while a batch stores its record.
-    pub sent_under: Option<u8>,
+    /// Version of the ring that the write was sent under.
+    pub sent_under: u8,
     /// `None` once the coordinator has finished, given up or died. The write's messages outlive the request.
     pub request: Option<Request>,
     pub is_acknowledged: bool,
     pub hint: Option<Hint>,
     /// Whether the coordinator's guest table has the write.
     pub is_guest: bool,
-    pub record: Record,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
@@ -47,12 +45,11 @@ impl World {
             coordinator: plan.coordinator,
             epoch,
             delta: self.delta(plan.change, Stamps::of(Stamp { epoch, write }))?,
-            sent_under: (!plan.is_logged).then_some(self.ring.version),
+            sent_under: self.ring.version,
             request: Some(Request::default()),
             is_acknowledged: false,
             hint: None,
             is_guest: false,
-            record: Record::default(),
         });
         Some(())
     }

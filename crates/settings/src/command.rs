@@ -58,8 +58,6 @@ impl Settings {
         let (edits, ring) = (self.checked(edits)?, self.shared.parts.ring.load());
         if ring.version == 0 {
             return Err(SettingsError::NoRing);
-        } else if !ring.forgets_history() {
-            return Err(SettingsError::NotFinalized);
         }
         if let Some(name) = names.iter().find(|name| ring.nodes.iter().all(|node| node.name != **name)) {
             return Err(SettingsError::UnknownNode { node: name.clone() });
@@ -81,26 +79,21 @@ impl Settings {
 
     fn checked(&self, edits: &[(String, Option<String>)]) -> Result<Edits, SettingsError> {
         let refused = |why: String| SettingsError::Refused { why, next: "kula config set --help".into() };
-        let (value_max, until) = match self.shared.parts.ring.load().has_long_settings() {
-            true => (limits::VALUE_BYTES_MAX, ""),
-            false => (limits::TEXT_BYTES_MAX, " until `kula upgrade finalize`"),
-        };
+        let value_max = limits::VALUE_BYTES_MAX;
         let mut checked = Edits::new();
         for (key, value) in edits {
             if key.len() > limits::TEXT_BYTES_MAX {
                 return Err(refused(format!("a key has at most {} bytes", limits::TEXT_BYTES_MAX)));
             }
             if value.as_ref().is_some_and(|value| value.len() > value_max) {
-                return Err(refused(format!("a value has at most {value_max} bytes{until}")));
+                return Err(refused(format!("a value has at most {value_max} bytes")));
             }
             if value.as_ref().is_some_and(|value| value.contains(char::is_control)) {
                 return Err(refused(format!("the value of `{}` has a control character", key.escape_debug())));
             }
             let (key, value) = self.tuner().check(key, value.as_deref())?;
             if value.as_ref().is_some_and(|value| value.len() > value_max) {
-                return Err(refused(format!(
-                    "the value of `{key}` takes over {value_max} bytes{until}; round or shorten it"
-                )));
+                return Err(refused(format!("the value of `{key}` takes over {value_max} bytes; round or shorten it")));
             }
             if checked.insert(key.clone(), value).is_some() {
                 return Err(refused(format!("`{key}` is named twice")));

@@ -11,8 +11,6 @@ pub enum SettingsError {
     UnknownNode { node: String },
     #[error("this node has no ring yet, so it knows no members")]
     NoRing,
-    #[error("settings can be changed at run time only after `kula upgrade finalize`")]
-    NotFinalized,
     /// Whether the change was made is unknown.
     #[error("this node's actor `settings` did not answer in time")]
     Silent,
@@ -24,7 +22,6 @@ impl SettingsError {
             SettingsError::Refused { .. } => &kula_codes::SETTING_CHANGE,
             SettingsError::UnknownNode { .. } => &kula_codes::NO_SUCH_NODE,
             SettingsError::NoRing => &kula_codes::WAITING_FOR_RING,
-            SettingsError::NotFinalized => &kula_codes::UPGRADE_UNFINISHED,
             SettingsError::Silent => &kula_codes::TIMEOUT,
         }
     }
@@ -34,9 +31,6 @@ impl SettingsError {
             SettingsError::Refused { next, .. } => next,
             SettingsError::UnknownNode { .. } => "kula ring: the names of the members",
             SettingsError::NoRing => "ask a member with --at; kula status: what this node waits for",
-            SettingsError::NotFinalized => {
-                "until then, `kula rate` and `kula log level` change one node, and other settings need a restart"
-            }
             SettingsError::Silent => "kula config show --running: the values in force; then repeat the command",
         }
     }

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 pub const FILE: &str = "settings.state";
 const FORMAT: Format = Format { magic: *b"KULASETS", version: 1 };
 
-/// Gives the receiver the sender's changes. From cluster format 6 on.
+/// Gives the receiver the sender's changes.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Exchange(pub Changes);
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-/// Bytes of a key or a value. Both are short words, and the bound keeps a peer from filling the file.
+/// Bytes of a key. It is a short word, and the bound keeps a peer from filling the file.
 pub const TEXT_BYTES_MAX: usize = 64;
-/// Bytes of a value from cluster format 7 on: a list of about a hundred partitions.
+/// Bytes of a value: a list of about a hundred partitions.
 pub const VALUE_BYTES_MAX: usize = 4_096;
 /// Entries of all changes: 64 keys, which leaves room for later releases, for the cluster and for each of 256 members.
 pub const ENTRIES_MAX: usize = 64 * 257;

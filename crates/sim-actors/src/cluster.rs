@@ -47,6 +47,7 @@ pub enum ScheduledEvent {
     Operation { index: usize },
     Fault { index: usize, begins: bool },
     Start { machine: usize },
+    Finalize,
 }
 
 /// The world's knowledge of a machine, beside the machine's own.
@@ -112,6 +113,7 @@ impl Cluster {
                 config: config(&plan, index, *address, &addresses),
                 tls: plan.security.filter(|it| it.has_tls).map(|_| certificates::of_node(&plan.hosts[index].name)),
                 seed: random.next(),
+                first_format: plan.hosts[index].first_format,
                 wall: Wall::default(),
                 disks: disks.clone(),
                 story: story.clone(),

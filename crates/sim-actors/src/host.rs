@@ -90,6 +90,7 @@ pub struct Handles {
     pub access: Option<Access>,
     pub ring: RingHandle,
     pub schema: SchemaHandle,
+    pub feeds: kula_extension::Feeds,
 }
 
 impl Handles {
@@ -101,6 +102,7 @@ impl Handles {
             access: assembled.access.clone(),
             ring: assembled.ring.clone(),
             schema: assembled.schema.clone(),
+            feeds: assembled.feeds.clone(),
         }
     }
 }
@@ -126,6 +128,7 @@ pub struct Machine {
     pub config: Config,
     pub tls: Option<NodeTls>,
     pub seed: u64,
+    pub first_format: u8,
     pub wall: Wall,
     pub disks: Disks,
     pub story: Story,
@@ -158,7 +161,8 @@ impl Machine {
         };
         let loaded = Loaded { config: self.config.clone(), origins: BTreeMap::new() };
         let log = self.story.logger(&self.name);
-        let options = StartOptions { tls: self.tls.clone(), ..StartOptions::default() };
+        let options =
+            StartOptions { tls: self.tls.clone(), first_format: Some(self.first_format), ..StartOptions::default() };
         let ended = match assemble(&loaded, &options, world, &log).await {
             Ok(assembled) => match self.run(assembled).await {
                 Ok(()) => Ended::Stopped,

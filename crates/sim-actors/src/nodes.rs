@@ -17,7 +17,7 @@ use crate::{
 use bytes::Bytes;
 use kula_actor::Reply;
 use kula_clock::Clock;
-use kula_extension::{FeedError, FeedOptions, Feeds, RouteError};
+use kula_extension::{FeedError, FeedOptions, RouteError};
 use kula_kv::{Change, Target, Write};
 use kula_operator::{CommandDone, CreateTable};
 use kula_sim::{plan::FaultKind, time::micros};
@@ -175,8 +175,7 @@ impl Nodes {
         let table = table.to_owned();
         options.is_once = true;
         self.inside(number, async move |handles: Handles| {
-            let feeds = Feeds::new(handles.operator, handles.keys.coordinators().clone());
-            let (mut feed, mut events) = (feeds.open("kv", &table, options).await?, Vec::new());
+            let (mut feed, mut events) = (handles.feeds.open("kv", &table, options).await?, Vec::new());
             while let Some(lines) = feed.next().await? {
                 let parsed = serde_json::Deserializer::from_slice(&lines).into_iter::<Value>();
                 events.extend(parsed.map(|event| event.unwrap_or_else(|error| panic!("{error}"))));

@@ -14,12 +14,14 @@ use kula_clock::Clock;
 use kula_kv::Target;
 use kula_operator::{AlterKeyspace, CreateKeyspace, CreateTable, OperatorError};
 use kula_placement::ReadRepair;
+use kula_placement::form::FORMAT_NEWEST;
 use kula_sim::{
     oracle::KeyId,
     plan::MemberCommand,
     run::{BUCKET, KEYSPACE, REGISTERS},
     suite::SeedResult,
     time::{Micros, SECOND, mono},
+    upgrade,
 };
 use kula_types::Consistency;
 use std::{
@@ -115,6 +117,10 @@ impl Stage {
             let at = self.cluster.plan.faults[index].at;
             self.cluster.schedule(at, ScheduledEvent::Fault { index, begins: true });
         }
+        if self.cluster.plan.hosts.iter().any(|host| host.first_format < FORMAT_NEWEST) {
+            let at = upgrade::finalizes_at(self.cluster.plan.seed, self.cluster.plan.lasts);
+            self.cluster.schedule(at, ScheduledEvent::Finalize);
+        }
         let began = self.cluster.now();
         self.until(began + self.cluster.plan.lasts);
         self.loaded = self.cluster.now() - began;
@@ -128,6 +134,28 @@ impl Stage {
             self.compare();
             self.await_roles();
         }
+    }
+
+    /// Runs `kula upgrade finalize` at a node that is ready, and again later unless one has the newest format.
+    fn finalize(&mut self) {
+        let is_final = |machine: usize| {
+            self.cluster.machines[machine]
+                .life
+                .borrow()
+                .as_ref()
+                .is_some_and(|it| it.handles.operator.upgrade().format == FORMAT_NEWEST)
+        };
+        if self.cluster.ready().any(is_final) {
+            return *self.cluster.counts.entry("finalized upgrades").or_default() += 1;
+        }
+        if let Some(machine) = self.cluster.ready().next() {
+            let timeout = Duration::from_secs(10);
+            // A node that is down or cut off makes the command fail.
+            self.cluster.machines[machine].ask(Box::new(move |handles: Handles| {
+                Box::pin(async move { drop(handles.operator.finalize_upgrade(timeout).await) })
+            }));
+        }
+        self.cluster.schedule(upgrade::FINALIZE_AGAIN, ScheduledEvent::Finalize);
     }
 
     /// After the heal every node trusts its roles again, unless lost disks have left too few members.
@@ -148,6 +176,7 @@ impl Stage {
                 match happening {
                     ScheduledEvent::Operation { index } => self.clients.begin(&mut self.cluster, index),
                     ScheduledEvent::Fault { index, begins } => self.cluster.fault(index, begins),
+                    ScheduledEvent::Finalize => self.finalize(),
                     ScheduledEvent::Start { machine } => self.cluster.start(machine),
                 }
                 self.clients.losses(&mut self.cluster);

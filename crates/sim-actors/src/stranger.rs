@@ -9,7 +9,7 @@ use kula_wire::{
     Frame, FrameDecoder, Kind, Lane, PROTOCOL_MAX, PROTOCOL_MIN, Verb, decode, encode,
     verbs::{
         access::CompareRoles,
-        catalog::PullSchema,
+        catalog::PullChanges,
         link::{Fault, Hello, Introduction},
         repair::Push,
         replica::{Apply, Read},
@@ -25,7 +25,7 @@ pub const NAME: &str = "stranger";
 const VISIT_EVERY: Duration = Duration::from_millis(150);
 const VISIT_MAX: Duration = Duration::from_secs(2);
 /// A verb of each service that changes or shows data, the ring, the schema or the roles.
-const VERBS: [u16; 6] = [Apply::CODE, Read::CODE, Accept::CODE, PullSchema::CODE, Push::CODE, CompareRoles::CODE];
+const VERBS: [u16; 6] = [Apply::CODE, Read::CODE, Accept::CODE, PullChanges::CODE, Push::CODE, CompareRoles::CODE];
 
 /// The state that the world shares with the stranger's host.
 #[derive(Clone, Default)]

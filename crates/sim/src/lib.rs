@@ -38,6 +38,7 @@ pub mod suite;
 pub mod time;
 mod tombstones;
 pub mod trace;
+pub mod upgrade;
 pub mod value_tags;
 pub mod world;
 

@@ -577,7 +577,7 @@ impl Plan {
         if !has_outage && is_always && nodes >= 3 && !mix.rot && of_members.percent(30) {
             plan.lose_a_disk(&mut of_members);
         }
-        plan
+        plan.with_drawn_format()
     }
 
     /// Lets even the smallest table move and heal as SSTables, or none.

@@ -126,7 +126,6 @@ pub fn coordinator(error: &CoordinatorError) -> RefusalKind {
         | CoordinatorError::ValueTooLarge { .. }
         | CoordinatorError::ChangeTooLarge { .. }
         | CoordinatorError::RowTooLarge { .. }
-        | CoordinatorError::NotFinalized
         | CoordinatorError::TimestampNotAllowed
         | CoordinatorError::TimestampUnit(_) => Never(SOUND),
         CoordinatorError::ReadAtAny => Sometimes("coordinator: ReadAtAny"),
@@ -178,7 +177,7 @@ pub fn catalog(error: &CatalogError, may_be_unconfirmed: bool) -> RefusalKind {
         CatalogError::KeyspaceConflict { .. } => Sometimes("catalog: KeyspaceConflict"),
         CatalogError::Ring(error) => ring(error),
         CatalogError::Fenced => Sometimes("catalog: Fenced"),
-        // The page of guarantees names this refusal, which the released enums have no variant for.
+        // The page of guarantees names this refusal.
         CatalogError::Refused(why)
             if may_be_unconfirmed && why.to_string().contains("members have confirmed its schema") =>
         {
@@ -217,6 +216,7 @@ pub fn ring(error: &RingError) -> RefusalKind {
         | RingError::Malformed(_)
         | RingError::Invalid(_)
         | RingError::BallotsAhead { .. }
+        | RingError::TooOld { .. }
         | RingError::Entropy => Never(START),
     }
 }

@@ -132,6 +132,10 @@ impl Simulation {
             let at = self.world.plan.faults[index].at;
             self.world.schedule(at, ScheduledEvent::Fault { index, begins: true });
         }
+        if self.world.running().any(|(_, process)| process.ring.admits_last_release() && !process.ring.is_none()) {
+            let at = crate::upgrade::finalizes_at(self.world.plan.seed, self.world.plan.lasts);
+            self.world.schedule(at, ScheduledEvent::Finalize);
+        }
         self.until(base + self.world.plan.lasts / 2);
         let images = self.take_images();
         if !self.is_violated() {
@@ -175,6 +179,7 @@ impl Simulation {
             match happening {
                 ScheduledEvent::Message { process, message } => self.world.message(process, message, false),
                 ScheduledEvent::Mail { process, message } => self.world.message(process, message, true),
+                ScheduledEvent::Finalize => crate::upgrade::finalize(&mut self.world),
                 ScheduledEvent::Net(event) => self.world.net_event(event),
                 ScheduledEvent::Fault { index, begins } => {
                     self.world.fault(index, begins);

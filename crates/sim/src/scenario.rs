@@ -209,6 +209,7 @@ impl Scenario {
         let nodes = self.nodes;
         (0..nodes)
             .map(|index| Host {
+                first_format: kula_placement::form::FORMAT_NEWEST,
                 repair: None,
                 has_paxos: false,
                 sstables_from: None,

@@ -40,7 +40,6 @@ pub const MET_WITH_ABSENCE: [&str; 11] = [
     "counters folded",
     "conditions decided",
 ];
-pub const OWN_DATE_REFUSED: &str = "coordinator: BelowSeal";
 
 /// The oracle's knowledge of seals.
 #[derive(Default)]

@@ -38,6 +38,7 @@ use std::{
 
 /// One thing that is going to happen.
 pub enum ScheduledEvent {
+    Finalize,
     Message {
         process: ProcessId,
         message: Message,
@@ -163,7 +164,11 @@ pub struct World {
 impl World {
     pub fn new(plan: Plan, keeps_lines: bool) -> World {
         let mut random = Random::new(plan.seed);
-        let machines = plan.hosts.iter().map(|host| Machine::new(host.clone(), SimDisk::new(random.next()))).collect();
+        // All SSTables here are small, so half of the disks give them the files of large ones.
+        let disk = |seed: u64| {
+            if seed.is_multiple_of(2) { SimDisk::new(seed).keeping_files_apart() } else { SimDisk::new(seed) }
+        };
+        let machines = plan.hosts.iter().map(|host| Machine::new(host.clone(), disk(random.next()))).collect();
         let mut world = World {
             now: 0,
             machines,

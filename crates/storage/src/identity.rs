@@ -260,16 +260,6 @@ impl IdentityFile {
         self.renew(None, self.ages.clone())
     }
 
-    /// Gives a directory without data the map to shards that earlier releases read.
-    pub(crate) fn leave_out_stripes(&mut self) -> Result<(), StorageError> {
-        if self.disk.exists(STRIPES)? {
-            self.disk.unlink(STRIPES)?;
-        }
-        // Two writes replace the previous version of the file too, which stands in for a damaged one.
-        let identity = Identity { shard_bits: limits::SHARD_BITS, ..self.current };
-        (0..2).try_for_each(|_| self.store(identity, self.ages.clone()))
-    }
-
     /// Says which cluster this directory belongs to. Durable when it returns.
     pub fn bind_cluster(&mut self, cluster: ClusterId) -> Result<(), StorageError> {
         match self.current.cluster {

@@ -19,10 +19,6 @@ mod progress;
 pub mod snapshot;
 pub mod votes;
 
-pub use actor::released::{
-    Apply, ApplyChanges, ApplyOp, DropColumns, Read, ReadColumns, ReadOp, ReadTogether, SearchIndex, SearchUntil,
-    SetIndexes, SetTables, TakeSnapshot,
-};
 pub use actor::{
     CommitLogActor, IdentityActor, Losses, MoreThreads, ShardActor, StorageHandles, StorageThreads, WorkerActor, spawn,
     spawn_with,
@@ -36,15 +32,15 @@ pub use identity::{
 };
 pub use kula_types::Compression;
 pub use messages::{
-    AppendToManifest, ClosedRequest, CompareCopies, ConfigureTables, MoveRequest, MustShow, ShardRead, ShardReads,
-    ShardSearch, ShardWrite, ShardWrites,
-};
-pub use messages::{
     BindCluster, CleanUp, Command, CommandEnd, Drain, DropTables, ExtendLease, FindSstables, Flush, FlushReport,
     GetFootprints, GetIdentity, GetLarge, GetNewest, GetTableSizes, IndexSize, Inspect, Inspected, IsDropped,
     RangePage, ReadRange, RecordShards, RepairRequest, RunCommand, ScrubReport, SealSnapshot, SetDropped,
     SetSecondaries, Settle, ShardStatistics, SnapshotPart, SnapshotTables, Statistics, Steer, SteerCommand, TableSize,
-    UnsealedRequest, UseNewestFormat, WritesChecked,
+    UnsealedRequest, WritesChecked,
+};
+pub use messages::{
+    ClosedRequest, CompareCopies, ConfigureTables, MoveRequest, MustShow, ShardRead, ShardReads, ShardSearch,
+    ShardWrite, ShardWrites,
 };
 pub use open::{OpenedStorage, open, open_with_progress, renew_identity};
 pub use progress::{Progress, ProgressReport};

@@ -143,7 +143,7 @@ pub const MEDIUM_SSTABLE_FACTOR: u64 = 16;
 pub const MEDIUM_SSTABLES_MAX: usize = OVERLAP_MAX;
 /// SSTables of a shard from which each table keeps only its equal share of this number in small ones.
 pub const SSTABLES_SHARED: usize = 1 << 15;
-/// SSTables of a shard above which the log and the status warn. Releases before 0.4.0 open a third more.
+/// SSTables of a shard above which the log and the status warn.
 pub const SSTABLES_WARNS: usize = 3 << 14;
 /// SSTables of a shard from which writes are refused, so that the manifest has room for the flushes that are left.
 pub const SSTABLES_REFUSES: usize = 1 << 19;

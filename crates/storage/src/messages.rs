@@ -562,8 +562,6 @@ pub struct ShardStatistics {
     pub pending_bytes: u64,
     pub sstables: usize,
     pub sstable_bytes: u64,
-    /// Estimate of the bytes of memtables and SSTables as a transfer sends them: encoded, and not compressed.
-    pub plain_bytes: u64,
     /// Number of the schema's tables with data in this shard.
     pub tables: usize,
     /// Number of SSTables with a known damaged block, including files that are gone. Only a scrub finds all damage.
@@ -599,17 +597,6 @@ pub struct GetIdentity {
 pub struct Drain {
     pub reply: Reply<()>,
 }
-
-/// The cluster's upgrade is finalized, so new SSTables may have the newest format.
-#[derive(Debug, kula_actor::Message)]
-#[rtype(result = "()")]
-pub struct UseNewestFormat;
-
-/// The cluster has format 6, so a shard may append its edits to the manifest and write SSTables of format 4.
-#[derive(Debug, Default, kula_actor::Message)]
-#[rtype(result = "()")]
-#[non_exhaustive]
-pub struct AppendToManifest {}
 
 /// Asks for the very large rows and partitions of a shard.
 #[derive(Debug, kula_actor::Message)]

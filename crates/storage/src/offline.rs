@@ -135,14 +135,9 @@ mod tests {
 
     /// Writes one SSTable in each of two shards, with four keys together.
     fn written(disk: &SimDisk) -> OpenedStorage {
-        written_as(disk, |_| ())
-    }
-
-    fn written_as(disk: &SimDisk, prepare: fn(&mut crate::engine::Shard)) -> OpenedStorage {
         let config = StorageConfig { shards: Some(2), ..StorageConfig::default() };
         let date = Timestamp::from_micros(1_000_000).unwrap();
         let mut opened = open(Arc::new(disk.clone()), &config, &ManualClock::at(date), Loss::Refuse).unwrap();
-        opened.engine.shards.iter_mut().for_each(prepare);
         for (number, token) in (1..).zip([i64::MIN, i64::MIN + (1 << 55), 5, i64::MAX]) {
             let mid = Dot::new(Actor(9), 0, number).unwrap();
             let cell = Cell::put(Key::of(date, mid), None, bytes::Bytes::from_static(b"value"));
@@ -166,7 +161,7 @@ mod tests {
     #[test]
     fn an_sstable_of_one_file_that_is_cut_off_is_not_said_to_lack_its_statistics() {
         let disk = SimDisk::new(1);
-        drop(written_as(&disk, crate::engine::Shard::use_newest_format));
+        drop(written(&disk));
         disk.unlink("shard-001/manifest").unwrap();
         let shard = disk.copy_of("shard-001").unwrap();
         let [name] = &shard.list("").unwrap()[..] else { panic!("one file") };
@@ -180,7 +175,7 @@ mod tests {
 
     #[test]
     fn tables_are_found_with_and_without_a_manifest_and_not_below_a_running_node() {
-        let disk = SimDisk::new(1);
+        let disk = SimDisk::new(1).keeping_files_apart();
         let opened = written(&disk);
         assert!(matches!(find(&disk), Err(StorageError::Locked)));
         drop(opened);

@@ -118,16 +118,6 @@ impl OpenedStorage {
         (self.identity, self.sync, self.engine, self.hlc)
     }
 
-    /// Gives up the stripes of a directory that has no data yet, so that earlier releases can open it. Returns whether it did.
-    pub fn leave_out_stripes(&mut self) -> Result<bool, StorageError> {
-        let is_empty = self.engine.shards.iter().all(|shard| shard.is_clean() && shard.live().is_empty());
-        let plain = Sharding::new(self.engine.sharding.shards(), crate::limits::SHARD_BITS);
-        let Some(plain) = plain.filter(|_| is_empty && self.engine.sharding.is_striped()) else { return Ok(false) };
-        self.identity.leave_out_stripes()?;
-        self.engine.sharding = plain;
-        Ok(true)
-    }
-
     /// Binds the directory to a cluster, durably. Fails if it is bound to another one.
     pub fn bind_cluster(&mut self, cluster: ClusterId) -> Result<(), StorageError> {
         self.identity.bind_cluster(cluster)

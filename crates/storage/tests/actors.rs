@@ -14,8 +14,8 @@ use kula_disk::{
 };
 use kula_lattice::{Cell, CellId, Mutation, OpId, Partition, Slice, SliceLimit};
 use kula_storage::{
-    Apply, ApplyOp, BindCluster, ExtendLease, Flush, GetIdentity, Read, ReadOp, ReadRange, Statistics, StorageConfig,
-    StorageError, StorageHandles, StorageThreads, SyncMode, open, spawn,
+    BindCluster, ExtendLease, Flush, GetIdentity, ReadRange, ShardRead, ShardReads, ShardWrite, ShardWrites,
+    Statistics, StorageConfig, StorageError, StorageHandles, StorageThreads, SyncMode, open, spawn,
 };
 use kula_types::{Actor, ClusterId, ClusteringKey, ColumnId, DecoratedKey, Dot, Key, Mono, Timestamp, Token};
 use siblings::{put_over, sibling_of};
@@ -74,16 +74,17 @@ type ShardAnswer<T> = Pending<Result<T, StorageError>>;
 
 impl Running {
     fn apply(&self, batch: workload::Batch, sibling_cap: bool) -> Vec<ShardAnswer<()>> {
-        let mut of_shard: Vec<Vec<ApplyOp>> = self.handles.shards.iter().map(|_| Vec::new()).collect();
+        let mut of_shard: Vec<Vec<ShardWrite>> = self.handles.shards.iter().map(|_| Vec::new()).collect();
         let mut answers = Vec::new();
         for (mutation, encoded) in batch {
             let (reply, answer) = Reply::pair();
             answers.push(answer);
-            of_shard[self.handles.shard_of(mutation.token)]
-                .push(ApplyOp { sibling_cap, ..ApplyOp::new(mutation, encoded, reply) });
+            let mut write = ShardWrite::new(mutation, encoded, reply);
+            write.sibling_cap = sibling_cap;
+            of_shard[self.handles.shard_of(write.mutation.token)].push(write);
         }
         for (handle, ops) in self.handles.shards.iter().zip(of_shard).filter(|(_, ops)| !ops.is_empty()) {
-            handle.tell(Apply { ops }).unwrap();
+            handle.tell(ShardWrites::new(ops)).unwrap();
         }
         answers
     }
@@ -104,16 +105,16 @@ impl Running {
     ) -> Result<(), StorageError> {
         let (reply, answer) = Reply::pair();
         let shard = &self.handles.shards[self.handles.shard_of(mutation.token)];
-        shard.tell(Apply { ops: vec![ApplyOp { began, ..ApplyOp::new(mutation, encoded, reply) }] }).unwrap();
+        let mut write = ShardWrite::new(mutation, encoded, reply);
+        write.began = began;
+        shard.tell(ShardWrites::new(vec![write])).unwrap();
         answer.await.unwrap()
     }
 
     async fn read(&self, (table, key): workload::PartitionId) -> Result<Partition, StorageError> {
         let (reply, answer) = Reply::pair();
         let shard = &self.handles.shards[self.handles.shard_of(key.token)];
-        shard
-            .tell(Read { ops: vec![ReadOp { table, key, slice: Slice::all(), limit: SliceLimit::NONE, reply }] })
-            .unwrap();
+        shard.tell(ShardReads::new(vec![ShardRead::new(table, key, Slice::all(), SliceLimit::NONE, reply)])).unwrap();
         Ok(answer.await.unwrap()?.partition)
     }
 

@@ -172,7 +172,7 @@ proptest! {
         steps in prop::collection::vec(step(), 1..60),
     ) {
         let mut deltas: Vec<_> = histories.iter().map(|history| history.minted.iter().cycle()).collect();
-        let mut disk = SimDisk::new(1);
+        let mut disk = SimDisk::new(1).keeping_files_apart();
         let mut storage = open_on(&disk).unwrap();
         let mut model = Model::default();
         let mut jobs: BTreeMap<u16, FlushJob> = BTreeMap::new();
@@ -251,7 +251,7 @@ fn a_disk_full_at_any_call_refuses_and_goes_on() {
     let batches = batches(3, 24);
     let mut hit = 0;
     for calls_before in (0..).step_by(steps_of(9)) {
-        let disk = SimDisk::new(calls_before);
+        let disk = SimDisk::new(calls_before).keeping_files_apart();
         let mut model = Model::default();
         let mut storage = open_on(&disk).unwrap();
         let calls = disk.calls(Target::Space);
@@ -281,7 +281,7 @@ fn a_disk_full_at_any_call_refuses_and_goes_on() {
 #[test]
 fn while_the_disk_is_full_reads_go_on_and_writes_resume_when_there_is_room() {
     let batches = batches(4, 60);
-    let disk = SimDisk::new(4);
+    let disk = SimDisk::new(4).keeping_files_apart();
     let mut model = Model::default();
     let mut storage = open_on(&disk).unwrap();
     drive(&mut storage, &mut model, &batches[..20]).unwrap();
@@ -308,7 +308,7 @@ fn check_failure(target: Target, fault: Fault, survivors: Survivors, stride: usi
     let batches = batches(5, 50);
     let mut hit = 0;
     for calls_before in (0..).step_by(steps_of(stride)) {
-        let disk = SimDisk::new(calls_before);
+        let disk = SimDisk::new(calls_before).keeping_files_apart();
         let mut model = Model::default();
         disk.inject(target, calls_before, fault);
         let is_open = match open_on(&disk) {
@@ -362,7 +362,7 @@ fn after_a_failed_sync_nothing_is_acknowledged_that_the_disk_forgot() {
 
 #[test]
 fn one_process_holds_a_directory_and_a_held_one_is_refused() {
-    let disk = SimDisk::new(6);
+    let disk = SimDisk::new(6).keeping_files_apart();
     let storage = open_on(&disk).unwrap();
     let identity = storage.identity();
     assert!(matches!(open_on(&disk), Err(StorageError::Locked)));
@@ -372,7 +372,10 @@ fn one_process_holds_a_directory_and_a_held_one_is_refused() {
 
 /// A storage with some of its data in tables and some in the log.
 fn filled(seed: u64) -> (SimDisk, Model) {
-    let disk = SimDisk::new(seed);
+    filled_on(SimDisk::new(seed).keeping_files_apart(), seed)
+}
+
+fn filled_on(disk: SimDisk, seed: u64) -> (SimDisk, Model) {
     let mut model = Model::default();
     let mut storage = open_on(&disk).unwrap();
     let batches = batches(seed, 14);
@@ -459,7 +462,7 @@ fn a_damaged_table_is_unknown_and_not_absent() {
 // Promise: P13
 #[test]
 fn damage_before_valid_records_is_said_and_left_behind_once_it_is_accepted() {
-    let disk = SimDisk::new(10);
+    let disk = SimDisk::new(10).keeping_files_apart();
     let mut storage = open_on(&disk).unwrap();
     let batches = batches(10, 6);
     let mut model = Model::default();
@@ -596,14 +599,16 @@ fn a_table_of_a_later_format_is_newer_and_not_damaged() {
 // Promise: P1
 #[test]
 fn an_error_at_any_call_while_a_table_is_made_anew_loses_nothing() {
-    let (damaged, model) = filled(19);
-    damaged.flip_bit(&table_files(&damaged, "shard-000", "-Statistics.db")[0], 60, 2).unwrap();
-    // The other shard has its statistics in one file with the data, before a trailer of 32 bytes.
-    let one_file = &table_files(&damaged, "shard-001", "-Data.db")[0];
-    damaged.flip_bit(one_file, damaged.open(one_file, Access::Read).unwrap().len().unwrap() - 60, 2).unwrap();
-    damage::after_an_error_at_any_call_of_a_start(&damaged, |call, disk| {
-        model.check(&open_on(&disk).unwrap(), &Slice::all()).unwrap_or_else(|error| panic!("call {call}: {error}"));
-    });
+    let (apart, joined) = (filled(19), filled_on(SimDisk::new(19), 19));
+    apart.0.flip_bit(&table_files(&apart.0, "shard-000", "-Statistics.db")[0], 60, 2).unwrap();
+    // The statistics are in one file with the data, before a trailer of 32 bytes.
+    let one_file = &table_files(&joined.0, "shard-001", "-Data.db")[0];
+    joined.0.flip_bit(one_file, joined.0.open(one_file, Access::Read).unwrap().len().unwrap() - 60, 2).unwrap();
+    for (damaged, model) in [apart, joined] {
+        damage::after_an_error_at_any_call_of_a_start(&damaged, |call, disk| {
+            model.check(&open_on(&disk).unwrap(), &Slice::all()).unwrap_or_else(|error| panic!("call {call}: {error}"));
+        });
+    }
 }
 
 // Promise: P10
@@ -661,7 +666,7 @@ fn a_lost_log_and_lost_manifests_give_up_no_table() {
 // Promise: P1
 #[test]
 fn tables_that_came_after_the_manifest_serve_again_and_what_cannot_be_read_is_left_alone() {
-    let disk = SimDisk::new(18);
+    let disk = SimDisk::new(18).keeping_files_apart();
     let mut storage = open_on(&disk).unwrap();
     let mut model = Model::default();
     let old = disk.crash(Survivors::All);
@@ -712,7 +717,7 @@ fn what_an_unfinished_flush_left_is_removed_and_other_files_are_not() {
 // Promise: P1, R32
 #[test]
 fn a_replay_longer_than_memory_flushes_on_the_way() {
-    let disk = SimDisk::new(12);
+    let disk = SimDisk::new(12).keeping_files_apart();
     let roomy = StorageConfig { memtable_heap: 64 << 20, commitlog_total: 4 << 20, ..tiny() };
     let mut storage = open(Arc::new(disk.clone()), &roomy, &clock(), Loss::Refuse).unwrap();
     let mut model = Model::default();
@@ -736,7 +741,7 @@ fn a_replay_longer_than_memory_flushes_on_the_way() {
 #[test]
 fn a_memtable_never_holds_a_row_that_no_table_takes() {
     let generous = StorageConfig { memtable_heap: 1 << 40, ..tiny() };
-    let storage = open(Arc::new(SimDisk::new(1)), &generous, &clock(), Loss::Refuse).unwrap();
+    let storage = open(Arc::new(SimDisk::new(1).keeping_files_apart()), &generous, &clock(), Loss::Refuse).unwrap();
     let shard = &storage.engine.shards[0];
     assert!(shard.is_full(ENTRY_BYTES_MAX) && !shard.is_full(ENTRY_BYTES_MAX / 2));
 }
@@ -747,7 +752,7 @@ fn a_flush_refused_for_now_is_run_again_and_leaves_nothing_behind() {
     for fault in [Fault::Full, Fault::TooManyFiles] {
         let mut refusals = 0;
         for call in 0..100 {
-            let disk = SimDisk::new(3);
+            let disk = SimDisk::new(3).keeping_files_apart();
             let mut engine = open_on(&disk).unwrap().engine;
             engine.apply(vec![sibling_of(0, 1, 100)]).unwrap();
             let (table, key) = partition_id(0, 0);
@@ -767,7 +772,7 @@ fn a_flush_refused_for_now_is_run_again_and_leaves_nothing_behind() {
 /// A manifest never names more tables than the process that wrote it could open.
 #[test]
 fn a_store_that_ran_out_of_open_files_starts_again_with_as_few() {
-    let disk = SimDisk::new(1);
+    let disk = SimDisk::new(1).keeping_files_apart();
     disk.set_open_files(Some(100 + kula_storage::limits::OPEN_FILES_LEFT));
     let mut storage = open_on(&disk).unwrap();
     let mut written = Vec::new();
@@ -797,7 +802,7 @@ fn a_store_that_ran_out_of_open_files_starts_again_with_as_few() {
 // Promise: P9
 #[test]
 fn merges_leave_few_tables_over_a_key_and_give_the_disk_back() {
-    let disk = SimDisk::new(1);
+    let disk = SimDisk::new(1).keeping_files_apart();
     let mut storage = open_on(&disk).unwrap();
     let (mut model, mut pieces) = (Model::default(), 0);
     let bytes = |disk: &SimDisk| {
@@ -869,7 +874,7 @@ fn files_of(disk: &SimDisk, shard: u16, table: TableId) -> Vec<([i64; 2], bool)>
 /// Data that expires together must lie in files of its own, after any flushes and merges.
 #[test]
 fn a_file_holds_one_window_and_is_stored_as_its_table_says() {
-    let disk = SimDisk::new(1);
+    let disk = SimDisk::new(1).keeping_files_apart();
     let mut storage = open_on(&disk).unwrap();
     let [with_window, other] = [partition_id(0, 0).0, partition_id(1, 0).0];
     let window = TableSettings { window: "1h".parse().unwrap(), ..TableSettings::default() };

@@ -23,7 +23,7 @@ const FRAME_HEADER_BYTES: usize = 16;
 
 /// A table of one data block, one index block and one filter part, and the plain bodies of its frames.
 fn table() -> (SimDisk, kula_storage::engine::sstable::SstableMeta, Vec<(Component, Bytes)>) {
-    let disk = SimDisk::new(1);
+    let disk = SimDisk::new(1).keeping_files_apart();
     let options = WriteOptions { block_bytes: 64, ..WriteOptions::new(TableId([1; 16]), Compression::None) };
     let mut writer = SstableWriter::create(&disk, "", FILE, 1, options).unwrap();
     for token in 0..40i64 {

@@ -228,7 +228,7 @@ fn a_scan_finds_a_wide_partition_without_reading_its_rows() {
             let (whole, read) = (begin().run().unwrap(), begin());
             let region = Region::new(ALLOCATOR);
             let page = read.page_without_rows();
-            assert!(region.change().bytes_allocated < 32 << 10, "{:?}", region.change());
+            assert!(region.change().bytes_allocated < WIDE_BYTES / 4, "{:?}", region.change());
             let rows = ROWS.iter().take(through + 1).skip(from).find(|rows| **rows > 0);
             match rows.map(|rows| rows * parts / 3) {
                 None | Some(800..) => assert_eq!(page, Some(whole), "{from} to {through}"),

@@ -34,7 +34,7 @@ use kula_transport::{InboundBatch, LinkState, Peers, TransportError};
 use kula_types::{Mono, NodeId, Token, span::millis};
 use kula_wire::{
     Service, Verb,
-    verbs::streaming::{AskForeground, AskProgress, AskReport, FetchFromPart, FetchWithin, Fetched, Report},
+    verbs::streaming::{AskForeground, AskReport, FetchFromPart, FetchWithin, Fetched, Report},
 };
 use slog::Logger;
 use std::{
@@ -289,8 +289,7 @@ impl StreamingActor {
             }
             Effect::Read { page, read } => self.read(page, read, ctx),
             Effect::Probe(probe) => self.probe(probe, ctx),
-            Effect::AskProgress { node } => self.ask_report(node, &AskProgress, ctx),
-            Effect::AskReport { node } => self.ask_report(node, &AskReport, ctx),
+            Effect::AskReport { node } => self.ask_report(node, ctx),
             Effect::AskSchema { ticket, from, page } => self.ask_schema(ticket, from, page, ctx),
             Effect::DrainRequests { begun } => self.drain_requests(begun, ctx),
             Effect::PullRing { from } => drop(self.parts.ring_actor.tell(Pull { from })),
@@ -320,17 +319,12 @@ impl StreamingActor {
         }
     }
 
-    fn ask_report<V: Verb<Answer: Into<Report> + Send + 'static>>(
-        &self,
-        node: NodeId,
-        verb: &V,
-        ctx: &KulaContext<Self>,
-    ) {
-        let reply = back(ctx, move |answer: Result<Result<V::Answer, TransportError>, Lost>| Event::Reported {
+    fn ask_report(&self, node: NodeId, ctx: &KulaContext<Self>) {
+        let reply = back(ctx, move |answer: Result<Result<Report, TransportError>, Lost>| Event::Reported {
             node,
-            report: answer.ok().and_then(Result::ok).map(Into::into),
+            report: answer.ok().and_then(Result::ok),
         });
-        self.parts.peers.ask(node, verb, self.parts.clock.mono().after(limits::PROGRESS_TIMEOUT), reply);
+        self.parts.peers.ask(node, &AskReport, self.parts.clock.mono().after(limits::PROGRESS_TIMEOUT), reply);
     }
 
     fn ask_schema(&self, ticket: Ticket, from: NodeId, page: Fetched, ctx: &KulaContext<Self>) {

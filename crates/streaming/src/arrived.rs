@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 pub const FILE: &str = "streaming.state";
 const FORMAT: Format = Format { magic: *b"KulaMove", version: 2 };
-/// The version of a file that has `CopiedTokens`, which needs cluster format 7.
+/// The version of a file that has `CopiedTokens`.
 const FORMAT_COPIED: Format = Format { version: 3, ..FORMAT };
 
 /// The data that this node has fetched and stored durably.

@@ -23,7 +23,7 @@ pub struct MemberView {
     pub is_down: bool,
 }
 
-/// The facts that members report beside their progress, from cluster format 6 on.
+/// The facts that members report beside their progress.
 #[derive(Clone, Debug, Default)]
 pub struct Reported {
     /// The members whose last report has `Report::has_lost_votes`.
@@ -193,9 +193,7 @@ pub fn next_change(
     let have_same_seals = |moving: &PartitionMove| {
         let schema_of = |node: &NodeId| schemas.get(node).filter(|_| knows_begun(node));
         let suffices = |schema| moving.awaited(&|node| schema_of(&node) == Some(schema)).is_empty();
-        !ring.forgets_history()
-            || moving.receivers.is_empty()
-            || moving.receivers.iter().filter_map(schema_of).any(suffices)
+        moving.receivers.is_empty() || moving.receivers.iter().filter_map(schema_of).any(suffices)
     };
     let step = |(&partition, moving): (&u32, &PartitionMove)| {
         let from = transfer.phases[partition as usize];
@@ -379,11 +377,10 @@ mod tests {
         assert!(matches!(world.next(1), Some(RingChange::EndTransfer { .. })));
     }
 
-    /// A fourth node joins in cluster format 6, and no partition has begun.
+    /// A fourth node joins, and no partition has begun.
     fn before_first_step(rf: u32) -> World {
-        let (mut world, mut facts) = (world(), crate::fixture::ring(3, 16, rf).facts().clone());
-        facts.format = 6;
-        let planned = Ring::new(facts).unwrap().with_staged(StagedChange::Join { node: node(4) });
+        let mut world = world();
+        let planned = crate::fixture::ring(3, 16, rf).with_staged(StagedChange::Join { node: node(4) });
         world.learn(planned.unwrap().begin_transfer(false).unwrap());
         world
     }

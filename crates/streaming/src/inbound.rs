@@ -4,7 +4,7 @@ use crate::{machine::Event, source::Within};
 use kula_transport::Inbound;
 use kula_wire::verbs::{
     sstables::FetchRest,
-    streaming::{AskForeground, AskProgress, AskReport, Fetch, FetchFromPart, FetchWithin},
+    streaming::{AskForeground, AskReport, Fetch, FetchFromPart, FetchWithin},
 };
 
 /// The event for a peer's request; None if the request cannot be read.
@@ -20,11 +20,8 @@ pub fn event_of(inbound: Inbound) -> Option<Event> {
     if inbound.read::<AskForeground>().is_ok() {
         return Some(Event::AskedForeground { reply: inbound.reply_of::<AskForeground>() });
     }
-    if inbound.read::<AskReport>().is_ok() {
-        return Some(Event::AskedReport { reply: inbound.reply_of::<AskReport>() });
-    }
-    inbound.read::<AskProgress>().ok()?;
-    Some(Event::AskedProgress { reply: inbound.reply_of::<AskProgress>() })
+    inbound.read::<AskReport>().ok()?;
+    Some(Event::AskedReport { reply: inbound.reply_of::<AskReport>() })
 }
 
 /// The request for a page, if the message is one of the three verbs that ask for one.

@@ -5,7 +5,7 @@
 //! a crash an unfinished partition goes on from its last checkpoint. A page that comes twice is harmless, because apply is a
 //! join. A partition whose source is damaged or faulty begins again at other owners.
 //!
-//! From cluster format 7 on, a partition's large tables come first, as SSTables (`sstables/schedule.rs`).
+//! A partition's large tables come first, as SSTables (`sstables/schedule.rs`).
 
 use crate::{
     arrived::{Arrived, Checkpoint, Part},
@@ -417,7 +417,7 @@ impl Intake {
         self.news.retain(|(partition, since)| is_wanted(partition, *since));
         self.arrived.keep_current(&self.ring);
         let left = self.wanted.iter().map(|(partition, arrivals)| (*partition, arrivals[0].since));
-        let has_pieces = self.rules.is_some() && self.ring.moves_sstables();
+        let has_pieces = self.rules.is_some();
         let left = left.filter(|(partition, since)| has_pieces && !self.has(*partition, *since)).collect();
         self.schedule.take_wanted(&left, self.is_paused());
         self.copies.keys().for_each(|partition| self.schedule.set_ready(*partition));

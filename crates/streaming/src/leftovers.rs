@@ -313,7 +313,11 @@ mod tests {
 
     impl Host {
         fn new(rf: u32, change: StagedChange) -> Host {
-            let ring = ring(4, 16, rf).with_staged(change).unwrap().begin_transfer(true).unwrap();
+            Host::of(&ring(4, 16, rf), change)
+        }
+
+        fn of(ring: &Ring, change: StagedChange) -> Host {
+            let ring = ring.with_staged(change).unwrap().begin_transfer(true).unwrap();
             Host {
                 machine: Machine::new(
                     node(1).id,
@@ -472,9 +476,9 @@ mod tests {
 
     #[test]
     fn leftovers_stay_where_the_only_owner_is_lost() {
-        let mut host = Host::new(1, StagedChange::Remove { node: node(4).id });
+        let leaving = ring(4, 16, 1).with_staged(StagedChange::Leave { node: node(3).id }).unwrap();
+        let mut host = Host::of(&leaving, StagedChange::Remove { node: node(4).id });
         assert!(host.becomes_ready());
-        // The removal also moves ranges between healthy nodes.
         let settings = host.ring.keyspaces.values().next().unwrap();
         let is_lost = |key: &Token| host.ring.owners(settings, *key).owners == [node(4).id];
         let (of_lost, of_healthy): (BTreeSet<Token>, BTreeSet<Token>) = host.fetched().into_iter().partition(is_lost);

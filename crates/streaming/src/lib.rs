@@ -33,6 +33,7 @@ pub use actor::{
     CleanUpExactly, DrainRequests, Spawn, StreamingActor, TransferHandle, TransferStart, TransferView, spawn,
 };
 pub use apply::{own_request, requests};
+pub use arrived::FILE as STATE_FILE;
 pub use bulk::MutationIds;
 pub use inbound::event_of;
 pub use pace::Pace;

@@ -74,9 +74,6 @@ pub enum Event {
         reply: Reply<Fetched>,
     },
     /// Another node asks for this node's progress.
-    AskedProgress {
-        reply: Reply<Progress>,
-    },
     AskedReport {
         reply: Reply<Report>,
     },
@@ -94,7 +91,7 @@ pub enum Event {
         version: u64,
         is_settled: bool,
     },
-    /// The answer to `Effect::AskProgress` or `Effect::AskReport`; None if there was none.
+    /// The answer to `Effect::AskReport`; None if there was none.
     Reported {
         node: NodeId,
         report: Option<Report>,
@@ -181,9 +178,6 @@ pub enum Effect {
     Read {
         page: PageId,
         read: ShardRead,
-    },
-    AskProgress {
-        node: NodeId,
     },
     AskReport {
         node: NodeId,
@@ -341,7 +335,6 @@ impl Machine {
                 }
                 self.asked(view, from, (&fetch, &copied), within, reply, effects);
             }
-            Event::AskedProgress { reply } => reply.send(self.progress(view)),
             Event::AskedReport { reply } => reply.send(self.report(view)),
             Event::AskedForeground { reply } => reply.send(view.foreground),
             Event::Read { page, outcome } => self.read(page, outcome, effects),
@@ -384,7 +377,7 @@ impl Machine {
     /// have it too, or an owner that heals from it would keep deleted values.
     fn take_last_page(&mut self, view: View<'_>, ticket: Ticket, page: Fetched, effects: &mut Vec<Effect>) {
         match self.intake.asked(ticket) {
-            Some(part) if self.intake.ring().forgets_history() && has_unsealed_fence(view.schema, &part.fetch) => {
+            Some(part) if has_unsealed_fence(view.schema, &part.fetch) => {
                 effects.push(Effect::AskSchema { ticket, from: part.source, page });
             }
             Some(_) | None => self.intake(view, intake::Event::Fetched { ticket, answer: Some(page) }, effects),
@@ -443,10 +436,9 @@ impl Machine {
         self.unanswered.clear();
         for (&node, member) in self.members.iter_mut().filter(|(node, _)| **node != self.me) {
             self.unanswered.extend((conducts && !member.is_down).then_some(node));
-            match (conducts && !ring.is_lost(node), ring.forgets_history()) {
-                (true, true) => effects.push(Effect::AskReport { node }),
-                (true, false) => effects.push(Effect::AskProgress { node }),
-                (false, _) => member.progress = None,
+            match conducts && !ring.is_lost(node) {
+                true => effects.push(Effect::AskReport { node }),
+                false => member.progress = None,
             }
         }
         self.conduct(view, effects);
@@ -495,7 +487,7 @@ impl Machine {
         // The reported ring vouches for the leftovers under the reported schema.
         self.leftovers.take_schema(view.schema);
         // A new member refuses writes until its schema is confirmed, so no partition may come to depend on it before.
-        let is_vouched = view.schema_state == SchemaState::Confirmed && self.intake.ring().forgets_history();
+        let is_vouched = view.schema_state == SchemaState::Confirmed;
         let schema = is_vouched.then(|| self.moving_seals.digest(self.intake.ring(), view.schema));
         Report { progress: self.progress(view), has_lost_votes: self.has_lost_votes, schema }
     }
@@ -551,8 +543,7 @@ impl Machine {
         let page = PageId(self.next_page);
         self.next_page += 1;
         let gathered = Page::without(copied, fetch, within, view.schema, self.sharding);
-        // Earlier releases give a page half the time.
-        let is_distant = self.intake.ring().has_epochs() && self.intake.ring().are_distant(from, self.me);
+        let is_distant = self.intake.ring().are_distant(from, self.me);
         self.pages.insert(page, (if is_distant { gathered.distant() } else { gathered }, reply));
         self.go_on(page, effects);
     }
@@ -663,9 +654,7 @@ mod tests {
 
     #[test]
     fn a_range_with_a_fence_arrives_only_with_its_sources_seal_and_under_the_ring_that_wants_it() {
-        let mut facts = joining(3, 4).facts().clone();
-        facts.format = 6;
-        let (ring, horizon) = (Arc::new(Ring::new(facts).unwrap()), Some(Horizon { epoch: 1, date: key_at(9).ts() }));
+        let (ring, horizon) = (Arc::new(joining(3, 4)), Some(Horizon { epoch: 1, date: key_at(9).ts() }));
         let table = Schema::first().resolve("kv", "default").unwrap().id;
         let [fenced, sealed] = [None, horizon].map(|sealed| {
             let mut schema = Schema::first();
@@ -732,16 +721,14 @@ mod tests {
                 Event::Tick,
                 &mut effects,
             );
-            effects.iter().filter(|effect| matches!(effect, Effect::AskProgress { .. })).count()
+            effects.iter().filter(|effect| matches!(effect, Effect::AskReport { .. })).count()
         });
         assert_eq!(asks, [5, 0, 0, 0, 0]);
     }
 
     #[test]
     fn a_member_that_refuses_writes_reports_no_seals_so_that_no_partition_moves_to_it() {
-        let mut facts = joining(3, 4).facts().clone();
-        facts.format = 6;
-        let ring = Arc::new(Ring::new(facts).unwrap());
+        let ring = Arc::new(joining(3, 4));
         let mut machine = Machine::new(node(4).id, Sharding::new(1, 0).unwrap(), Arc::clone(&ring), Arrived::default());
         let reports_seals = [SchemaState::New, SchemaState::Restored, SchemaState::Confirmed].map(|schema_state| {
             let view = View {

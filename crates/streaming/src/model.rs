@@ -35,7 +35,7 @@ use std::{
 
 /// Nodes that may become members.
 const NODES: u128 = 7;
-/// The table of the writes with an even number moves as SSTables from cluster format 7 on, and the other one as rows.
+/// The table of the writes with an even number moves as SSTables, and the other one as rows.
 const TABLES: [TableId; 2] = [TableId([1; 16]), TableId([2; 16])];
 const RULES: Option<PieceRules> = Some(PieceRules { sstables_from: 1, shards: 1, threads: 2 });
 
@@ -303,7 +303,9 @@ impl Model {
             Message::Intake { at, effect: Effect::AskSizes { ticket, from, ask } } => {
                 let ranges = (0..).zip(ask.ranges).map(|(at, _)| (at, 50)).collect();
                 let sizes = Sizes { tables: vec![TableSizes { table: TABLES[0], ranges }] };
-                self.step(at, Event::Sized { ticket, sizes: (!fails && self.nodes[&from].is_up).then_some(sizes) });
+                let sizes = (!fails && self.nodes[&from].is_up).then_some(sizes);
+                let skipped = (self.without == Some(Rule::CopyPredecessor)).then(|| Sizes { tables: Vec::new() });
+                self.step(at, Event::Sized { ticket, sizes: sizes.or(skipped) });
             }
             Message::Intake { at, effect: Effect::Copy { ticket, piece, .. } } => {
                 let copied = if fails { Err(Failure::silent()) } else { self.copy(at, &piece) };
@@ -449,10 +451,10 @@ impl Write {
 fn no_read_at_quorum_misses_an_acknowledged_write_whatever_moves_and_crashes() {
     let seeds = std::env::var("KULA_MODEL_SEEDS").map_or(30, |seeds| seeds.parse().unwrap());
     let (mut acknowledged, mut ended, mut copied) = (0, 0, 0);
-    for (seed, moves_sstables) in (0..seeds).flat_map(|seed| [(seed, false), (seed, true)]) {
+    for seed in 0..2 * seeds {
         let mut random = Random::new(seed);
         let mut facts = ring(3 + u128::from(seed % 3), 8, [3, 3, 2, 5][random.below(4)]).facts().clone();
-        facts.format = if moves_sstables { kula_placement::form::FORMAT_NEWEST } else { 6 };
+        facts.format = kula_placement::form::FORMAT_NEWEST;
         let mut model = Model::new(Ring::new(facts).unwrap());
         for step in 0..2_000 {
             let (version, was_moving) = (model.ring.version, model.ring.transfer.is_some());

@@ -5,7 +5,7 @@ use crate::{
     fixture::{node, ring, ring_of},
     model::{Model, SourceFault, copies},
 };
-use kula_placement::{Phase, RingNode, StagedChange};
+use kula_placement::{RingNode, StagedChange};
 use kula_types::NodeId;
 
 fn id(number: u128) -> NodeId {
@@ -142,22 +142,6 @@ fn a_range_whose_only_copy_is_damaged_waits_and_says_why() {
     assert!(model.commit([join(2)]));
     assert!(!model.settle());
     assert_eq!(model.cause(id(2)), "n1 cannot read a part of it");
-}
-
-#[test]
-fn a_member_that_is_down_holds_up_only_what_it_owns() {
-    let mut model = Model::new(ring(6, 512, 3));
-    assert!(model.commit([join(7)]));
-    // The member goes down while it is being read.
-    model.round();
-    model.crash(id(2));
-    (0..12).for_each(|_| model.round());
-    let ring = &model.ring;
-    let left = (0u32..).zip(&ring.transfer.as_ref().unwrap().phases).filter(|(_, phase)| **phase != Phase::New);
-    let owners =
-        |partition| ring.owner_sets(ring.keyspaces.values().next().unwrap(), ring.range_in(0, partition).through);
-    let left: Vec<bool> = left.map(|(partition, _)| owners(partition).before.contains(&id(2))).collect();
-    assert!(left.len() > 64 && left.iter().all(|is_its| *is_its), "{left:?}");
 }
 
 /// Such a transfer never ended, and no other change of members could be committed.

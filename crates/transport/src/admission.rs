@@ -16,6 +16,15 @@ pub struct Admission {
     pub strangers: Map<NodeId, ClusterId>,
     /// Nodes that are planned to replace a member, and so may have its name and address.
     pub successors: Vec<NodeId>,
+    /// Whether peers need the newest protocol, because the last release can no longer be part of the cluster.
+    pub refuses_last_release: bool,
+}
+
+impl Admission {
+    /// The oldest version of the protocol that a peer may speak.
+    pub(crate) fn protocol_min(&self) -> u8 {
+        if self.refuses_last_release { kula_wire::PROTOCOL_MAX } else { kula_wire::PROTOCOL_MIN }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -30,7 +30,7 @@ use slog::Logger;
 use std::{
     collections::BTreeMap,
     fmt,
-    sync::{Arc, Mutex, atomic::Ordering},
+    sync::{Arc, Mutex},
 };
 
 /// The parts of a node that its transport needs.
@@ -174,12 +174,7 @@ impl Peers {
         self.direct(|directory| directory.tell_forced(Admit(Arc::new(admission))));
     }
 
-    /// Lets the idle links of a large cluster rest between pings. Releases before cluster format 6 would close them.
-    pub fn allow_rests(&self) {
-        self.shared.may_rest.store(true, Ordering::Relaxed);
-    }
-
-    /// Compresses what is sent to these peers, which must know cluster format 6. A connection that is compressed stays so.
+    /// Compresses what is sent to these peers. A connection that is compressed stays so.
     pub fn compress_to(&self, peers: Set<NodeId>) {
         self.shared.compression.peers.store(Arc::new(peers));
     }
@@ -236,7 +231,7 @@ impl Peers {
     pub fn is_meeting(&self, members: &[NodeId]) -> bool {
         let others = members.iter().filter(|node| **node != self.shared.me.node);
         let links: Vec<Option<LinkState>> = others.map(|node| self.link_state(*node)).collect();
-        let needs_all = self.shared.may_rest.load(Ordering::Relaxed) && members.len() > limits::IDLE_PINGS_MAX as usize;
+        let needs_all = members.len() > limits::IDLE_PINGS_MAX as usize;
         links.iter().any(|link| matches!(link, None | Some(LinkState::Connecting)))
             && (needs_all || !links.iter().any(|link| matches!(link, Some(LinkState::Up { .. }))))
     }

@@ -17,6 +17,7 @@ pub struct Processes {
 struct Process {
     boot: u64,
     address: String,
+    protocol: u8,
     /// Number of its connections, in both directions.
     connections: usize,
 }
@@ -40,15 +41,23 @@ impl Processes {
     }
 
     /// Registers a connection of a process that passed `check`.
-    pub fn add(&mut self, node: NodeId, boot: u64, address: &str) {
-        let process =
-            self.processes.entry(node).or_insert_with(|| Process { boot, address: address.to_owned(), connections: 0 });
+    pub fn add(&mut self, node: NodeId, boot: u64, address: &str, protocol: u8) {
+        let process = self.processes.entry(node).or_insert_with(|| Process {
+            boot,
+            address: address.to_owned(),
+            protocol,
+            connections: 0,
+        });
         process.connections += 1;
     }
 
     /// Boot id of the node's connected process.
     pub fn boot_of(&self, node: NodeId) -> Option<u64> {
         self.processes.get(&node).map(|process| process.boot)
+    }
+
+    pub fn protocol_of(&self, node: NodeId) -> Option<u8> {
+        self.processes.get(&node).map(|process| process.protocol)
     }
 
     /// Removes a connection that was registered.

@@ -30,10 +30,7 @@ use kula_wire::{
 use slog::{Logger, info, warn};
 use std::{
     collections::BTreeMap,
-    sync::{
-        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
     task::{Context, Poll},
 };
 
@@ -52,8 +49,6 @@ pub(crate) struct Shared {
     pub admission: Snapshot<Admission>,
     /// Links by the node that they lead to. Written by the directory only.
     pub routes: Snapshot<Map<NodeId, Route>>,
-    /// Whether all members understand a ping that announces a rest.
-    pub may_rest: AtomicBool,
     pub directory: OnceLock<ActorRef<DirectoryActor>>,
     /// The front end for clients, if the node has one.
     pub clients: OnceLock<ClientHandler>,
@@ -104,7 +99,6 @@ impl Shared {
             log,
             admission: Snapshot::new(Arc::new(admission)),
             routes: Snapshot::new(Arc::default()),
-            may_rest: AtomicBool::new(false),
             directory: OnceLock::new(),
             clients: OnceLock::new(),
             processes: Mutex::default(),
@@ -205,14 +199,13 @@ impl Shared {
         let is_settled = matches!(self.links_by_node.peek().get(&peer),
             Some(LinkState::Up { since }) if now.since(*since) >= crate::limits::RECONNECT_MAX);
         let turn = || crate::rests::next_turn(&self.admission.peek(), peer, now);
-        (is_settled && self.may_rest.load(Ordering::Relaxed)).then(turn)
+        is_settled.then(turn)
     }
 
     /// Whether a peer's request is turned away because this node's directory went back. Where links rest, only some members
     /// know its last age, and the others must not count this node for a quorum either.
     pub fn withholds(&self, service: Service) -> bool {
         matches!(**self.refused_by.peek(), Some(RefusedBy { why: Refusal::WentBack { .. }, .. }))
-            && self.may_rest.load(Ordering::Relaxed)
             && !matches!(service, Service::Gossip | Service::Status)
     }
 

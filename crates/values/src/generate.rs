@@ -26,7 +26,7 @@ pub(crate) fn types(is_ordered: bool) -> impl Strategy<Value = Type> {
 }
 
 fn user_type(types: Vec<Type>) -> Type {
-    let field = |(index, ty)| Field { name: format!("Field {index}").parse().unwrap(), ty };
+    let field = |(index, ty)| Field::new(format!("Field {index}").parse().unwrap(), ty);
     let fields: Vec<_> = types.into_iter().enumerate().map(field).collect();
     // One name for one definition, so that the name finds it.
     let name: Identifier = format!("t{:?}", fields.iter().map(|field| field.ty.to_string()).collect::<String>())

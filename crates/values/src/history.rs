@@ -9,8 +9,7 @@ use std::{
     sync::Arc,
 };
 
-/// The past of a field. Its name carries it, because `Field` is a released struct that can take no further member.
-/// Comparisons and hashes ignore it.
+/// The past of a field. Comparisons and hashes ignore it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct History(Option<Arc<Change>>);
 
@@ -44,15 +43,21 @@ impl Hash for History {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }
 
-fn with_history(mut name: Identifier, change: Option<Change>) -> Identifier {
-    name.1 = History(change.map(Arc::new));
-    name
-}
-
 impl Field {
+    /// A field that its type was declared with.
+    pub fn new(name: Identifier, ty: Type) -> Field {
+        Field { name, ty, history: History(None) }
+    }
+
     /// A field that the type lacked when it was declared.
     pub fn added(name: Identifier, ty: Type) -> Field {
-        Field { name: with_history(name, Some(Change::Added)), ty }
+        Field { name, ty, history: History(Some(Arc::new(Change::Added))) }
+    }
+
+    /// The same field, with its past, under another version of its type.
+    #[must_use]
+    pub fn with_type(&self, ty: Type) -> Field {
+        Field { ty, ..self.clone() }
     }
 
     /// The field under another name.
@@ -60,7 +65,7 @@ impl Field {
     pub fn renamed(self, name: Identifier) -> Field {
         let change =
             self.declared_name().map_or(Change::Added, |declared| Change::Renamed { declared: declared.clone() });
-        Field { name: with_history(name, Some(change)), ty: self.ty }
+        Field { name, ty: self.ty, history: History(Some(Arc::new(change))) }
     }
 
     pub fn is_added(&self) -> bool {
@@ -69,7 +74,7 @@ impl Field {
 
     /// The name that ids hash; None for an added field.
     fn declared_name(&self) -> Option<&Identifier> {
-        match self.name.1.0.as_deref() {
+        match self.history.0.as_deref() {
             None => Some(&self.name),
             Some(Change::Renamed { declared }) => Some(declared),
             Some(Change::Added) => None,
@@ -81,7 +86,7 @@ impl UserType {
     /// As `Type::as_declared`.
     #[must_use]
     pub fn as_declared(&self) -> UserType {
-        let declared = |field: &Field| Some(Field { name: field.declared_name()?.clone(), ty: field.ty.as_declared() });
+        let declared = |field: &Field| Some(Field::new(field.declared_name()?.clone(), field.ty.as_declared()));
         self.with_fields(self.fields.iter().filter_map(declared).collect())
     }
 
@@ -101,7 +106,7 @@ impl Type {
     /// The type for a new declaration, which takes all present fields and names as its first ones.
     #[must_use]
     pub fn redeclared(&self) -> Type {
-        let field = |field: &Field| Field { name: with_history(field.name.clone(), None), ty: field.ty.redeclared() };
+        let field = |field: &Field| Field::new(field.name.clone(), field.ty.redeclared());
         self.map_user_types(&mut |user| user.with_fields(user.fields.iter().map(field).collect()))
     }
 
@@ -142,9 +147,9 @@ mod tests {
     fn altered() -> (Type, Type) {
         let int = || Type::from(Native::Int);
         let added = |name: &str| Field::added(name.parse().unwrap(), int());
-        let x = Field { name: "x".parse().unwrap(), ty: int() }.renamed("w".parse().unwrap());
+        let x = Field::new("x".parse().unwrap(), int()).renamed("w".parse().unwrap());
         let inner = user("inner", vec![x, added("y"), added("z")]);
-        (user("outer", vec![Field { name: "a".parse().unwrap(), ty: inner.clone() }, added("b")]), inner)
+        (user("outer", vec![Field::new("a".parse().unwrap(), inner.clone()), added("b")]), inner)
     }
 
     fn value([x, y, z, b]: [Option<i32>; 4]) -> Vec<u8> {

@@ -1,6 +1,5 @@
 //! Names of columns, fields and user types, and when CQL needs quotes around a name.
 
-use crate::history::History;
 use crate::limits::IDENTIFIER_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 use std::{fmt, str::FromStr, sync::Arc};
@@ -10,7 +9,7 @@ use std::{fmt, str::FromStr, sync::Arc};
 /// in quotes where they are needed.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub struct Identifier(Arc<str>, pub(crate) History);
+pub struct Identifier(Arc<str>);
 
 /// Errors of validating an identifier. Nothing has changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -68,7 +67,7 @@ impl FromStr for Identifier {
         }
         match text.chars().find(|c| c.is_control()) {
             Some(found) => Err(IdentifierError::Character { found }),
-            None => Ok(Identifier(text.into(), History::default())),
+            None => Ok(Identifier(text.into())),
         }
     }
 }

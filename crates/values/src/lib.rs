@@ -33,7 +33,7 @@ pub use duration::Duration;
 pub use error::ValueError;
 pub use identifier::{Identifier, IdentifierError, Quoted, is_reserved};
 pub use key::{KeyColumn, Order};
-pub use literal::{Quotes, ReadNative, ReadWord, assemble_text, from_file_literal, from_literal, from_loose_literal};
+pub use literal::{Quotes, ReadWord, assemble_text, from_file_literal, from_literal};
 pub use native::{Native, NoNativeType};
 pub use number::Decimal;
 pub use parts::{Part, Parts, append_by_paths, assemble, parts};

@@ -11,15 +11,6 @@ pub fn from_literal(ty: &Type, text: &str) -> Result<Vec<u8>, ValueError> {
         .and_then(|value| Ok(normal(ty, &value)?.into_owned()))
 }
 
-/// The reader of a native value's text.
-pub type ReadNative<'a> = dyn FnMut(&Type, &str) -> Result<Vec<u8>, ValueError> + 'a;
-
-/// As `from_literal`, for files: a list or set has either kind of brackets, and text may stand in double quotes or be one word, as
-/// PostgreSQL and Python write them. The result is not in its normal form yet.
-pub fn from_loose_literal(ty: &Type, text: &str, native: &mut ReadNative<'_>) -> Result<Vec<u8>, ValueError> {
-    from_file_literal(ty, text, false, &mut |ty, text, _| native(ty, text).map(Some))
-}
-
 /// The quotes around a native value within a literal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Quotes {
@@ -33,7 +24,8 @@ pub enum Quotes {
 /// The reader of a native value's text, which may take it for null.
 pub type ReadWord<'a> = dyn FnMut(&Type, &str, Quotes) -> Result<Option<Vec<u8>>, ValueError> + 'a;
 
-/// As `from_loose_literal`, also for the lists of NumPy and pandas. With `is_python`, single quotes have Python's escapes.
+/// As `from_literal`, for files: a list or set has either kind of brackets, and text may stand in double quotes or be one word, as
+/// PostgreSQL, Python, NumPy and pandas write them. The result is not in its normal form yet. With `is_python`, single quotes have Python's escapes.
 pub fn from_file_literal(
     ty: &Type,
     text: &str,

@@ -39,6 +39,7 @@ pub struct UserType {
 pub struct Field {
     pub name: Identifier,
     pub ty: Type,
+    pub(crate) history: crate::history::History,
 }
 
 /// Errors of parsing or validating a type. Nothing has changed.

@@ -3,7 +3,7 @@
 use crate::{
     Blob, Frame, FrameDecoder, FrameError, Kind, Lane, MessageError, Service, Verb, decode, encode, limits,
     verbs::{
-        catalog::{ChangesPlace, PullChanges, PullSchema, PulledChanges, PulledSchema, SchemaStatus},
+        catalog::{ChangesPlace, PullChanges, PulledChanges, SchemaStatus},
         gossip::{About, Ack, Delta, Digest, IndirectProbe, Probe, Push, StateEntry, Suspicion, Syn},
         link::{Fault, Hello, Introduction, Ping, Refusal, Welcome},
         replica::{
@@ -13,8 +13,7 @@ use crate::{
         ring::{Accept, Accepted, Ballot, Learn, Prepare, Prepared, PullRing, PulledRing, Rejection, Vote},
         status::{self, AskView, Health, HintsFor, NodeView, PeerObservation, RefusedPeer, SlowestMailbox},
         streaming::{
-            ArrivedRun, AskProgress, CellStart, Cursor, Fetch, FetchFromPart, FetchWithin, Fetched, FetchedRow,
-            PartStart, Progress,
+            ArrivedRun, CellStart, Cursor, Fetch, FetchFromPart, FetchWithin, Fetched, FetchedRow, PartStart, Progress,
         },
         tasks::{
             AskSnapshots, AskTasks, NodeSnapshots, NodeTasks, RemoveSnapshot, Removed, SnapshotReport, StartTask,
@@ -133,7 +132,7 @@ drop(decode::<SearchIndex>(&body));
         drop(decode::<Accept>(&body));
         drop(decode::<Accepted>(&body));
         drop(decode::<PulledRing>(&body));
-        drop(decode::<PulledSchema>(&body));
+        drop(decode::<PulledChanges>(&body));
         drop(decode::<NodeView>(&body));
         drop(decode::<StartTask>(&body));
         drop(decode::<SteerTask>(&body));
@@ -594,7 +593,7 @@ fn the_bytes_of_tasks() {
 
 #[test]
 fn the_bytes_of_repair() {
-    use crate::verbs::{repair::*, replica, seal::*};
+    use crate::verbs::{repair::*, replica};
     use kula_types::{Horizon, Seal, SealVersion};
     let blob = |bytes: &'static [u8]| Blob(Bytes::from_static(bytes));
     let horizon = Horizon { epoch: 12, date: CLOCK };
@@ -632,17 +631,10 @@ fn the_bytes_of_repair() {
             ranges: vec![crate::verbs::repair::Tokens { first: Token(1), last: Token(2) }],
         },
     );
-    let round = SealRound { ring_version: 1, horizon, tables: vec![TableId([2; 16])] };
-    golden(&mut out, "seal_step", &DoStep { round, step: Step::Confirm });
-    for answer in [Ok(LossCounter { process: 13, losses: 14 }), Err(Blocker::Busy)] {
-        golden::<<DoStep as Verb>::Answer>(&mut out, "seal_step_done", &answer);
-    }
     for origin in [replica::Origin::RepairUnder(SealVersion(15)), replica::Origin::Comparison(SealVersion(15))] {
         golden(&mut out, "origin", &origin);
     }
     golden(&mut out, "refused", &replica::Refused::StaleSeal);
-    let blocked = Some(Blocked { member: kula_types::NodeId(uuid::Uuid::from_u128(16)), by: Blocker::Batches });
-    golden(&mut out, "rounds", &Rounds { interval_ms: Some(17), blocked });
     golden(&mut out, "incomplete", &status::IncompleteRanges { partitions: vec![11], cause: "c".into() });
     golden(
         &mut out,
@@ -684,10 +676,6 @@ fn the_bytes_of_the_ring_and_the_catalogue() {
         golden(&mut out, "pulled_ring", &pulled);
     }
     golden(&mut out, "schema_is", &SchemaStatus { digest: 9, ring_version: 10 });
-    golden(&mut out, "pull_schema", &PullSchema { digest: u128::MAX });
-    for pulled in [PulledSchema::Same, PulledSchema::Schema(Blob(Bytes::from_static(b"schema")))] {
-        golden(&mut out, "pulled_schema", &pulled);
-    }
     let place = ChangesPlace { digest: 1, since: Some(2), offset: 3 };
     golden(&mut out, "schema_changes", &PullChanges { included: vec![2, 4], resume: Some(place) });
     let page = PulledChanges::Page { place, bytes: Blob(Bytes::from_static(b"patch")), is_last: true };
@@ -700,7 +688,7 @@ fn the_bytes_of_the_ring_and_the_catalogue() {
         Learn::SERVICE,
         PullRing::SERVICE,
         SchemaStatus::SERVICE,
-        PullSchema::SERVICE,
+        PullChanges::SERVICE,
     ];
     assert_eq!(
         services,
@@ -746,11 +734,14 @@ fn the_bytes_of_streaming() {
     for fetched in [Fetched::Page { rows: vec![row], next: Some(cursor) }, Fetched::NotYet, Fetched::Damaged] {
         golden(&mut out, "fetched", &fetched);
     }
-    golden(&mut out, "ask_progress", &AskProgress);
     golden(&mut out, "progress", &Progress { ring_version: 4, arrived, bytes: 5, hints: vec![(node, 6)], cause });
     golden(&mut out, "foreground", &crate::verbs::streaming::Foreground { requests: 7, slow: 2 });
     golden(&mut out, "ask_report", &crate::verbs::streaming::AskReport);
-    golden(&mut out, "report", &crate::verbs::streaming::Report::from(Progress::default()));
+    golden(
+        &mut out,
+        "report",
+        &crate::verbs::streaming::Report { progress: Progress::default(), has_lost_votes: true, schema: None },
+    );
     insta::with_settings!({ snapshot_path => "../testdata", prepend_module_to_snapshot => false, omit_expression => true }, {
         insta::assert_snapshot!("protocol_1_streaming", out);
     });

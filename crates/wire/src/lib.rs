@@ -18,4 +18,4 @@ pub use blob::Blob;
 pub use frame::{FRAME_VERSION, Frame, FrameDecoder, FrameError};
 pub use list::grown;
 pub use message::{MessageError, decode, decode_answer, encode, encode_answer};
-pub use verb::{Kind, Lane, PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_WITH_PARTS, Service, Verb};
+pub use verb::{Kind, Lane, PROTOCOL_MAX, PROTOCOL_MIN, Service, Verb};

@@ -8,7 +8,7 @@ image:
   # Names of secrets.
   pullSecrets: []
 
-# The route of the readiness probe. By default /healthz/replica, or /healthz/serving if the tag names a release before 0.5.0.
+# The route of the readiness probe. By default /healthz/replica.
 readinessPath: ""
 
 # The number of nodes, at least 3. After a change the cluster adds or decommissions nodes by itself, and no other pod restarts.
@@ -92,8 +92,8 @@ backup:
   podAnnotations: {}
 
 rollout:
-  # A pod that restarts the nodes only when the cluster can spare them. Without it, Kubernetes restarts them as under the
-  # chart 0.3.0, and `kubectl rollout status` works for the StatefulSet.
+  # A pod that restarts the nodes only when the cluster can spare them. Without it, Kubernetes restarts them
+  # by itself, and `kubectl rollout status` works for the StatefulSet.
   enabled: true
 
 monitoring:

@@ -46,9 +46,7 @@ fn stored_roles() -> Vec<Bytes> {
     let (me, now) = (NodeId(uuid::Uuid::from_u128(1)), Timestamp::from_micros(5).unwrap());
     let by = rights.get(RoleName::OPERATOR).unwrap();
     let stored = |change: Change| {
-        change
-            .apply(&mut roles, ChangeContext { me, now, schema: &schema, by, hash: hash.clone(), knows_masks: true })
-            .unwrap();
+        change.apply(&mut roles, ChangeContext { me, now, schema: &schema, by, hash: hash.clone() }).unwrap();
         Bytes::from(form::encode(&roles))
     };
     let time = &5i64.to_le_bytes()[..];

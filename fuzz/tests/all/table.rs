@@ -59,7 +59,7 @@ fn write(disk: &SimDisk, file: FileId, options: WriteOptions, entries: &[Entry])
 }
 
 fn options(compression: Compression) -> WriteOptions {
-    WriteOptions { block_bytes: 256, ..WriteOptions::new(TableId([1; 16]), compression) }
+    WriteOptions { block_bytes: 256, may_be_one_file: false, ..WriteOptions::new(TableId([1; 16]), compression) }
 }
 
 fn parts(compression: Compression) -> Parts {

@@ -231,7 +231,7 @@ fn sealed(component: Component, frames: &[Frame]) -> Vec<u8> {
     // Data, index, summary, filter, compression info, statistics.
     let number = [1, 2, 5, 3, 6, 4][place_of(component)];
     let mut file = b"KSST".to_vec();
-    file.extend_from_slice(&[number, 0, 2, 0]);
+    file.extend_from_slice(&[number, 0, 4, 0]);
     file.extend_from_slice(&FILE.0);
     file.extend_from_slice(&GENERATION.to_le_bytes());
     file.extend_from_slice(&[0; 12]);

@@ -182,16 +182,6 @@ async fn clients_are_bounded_and_keep_no_peer_out() {
     cluster.assert_calm();
 }
 
-#[tokio::test]
-async fn a_node_of_the_release_before_is_asked_over_http() {
-    let Some(old) = crate::upgrade::released("25c1d2c5") else { return };
-    let sandbox = Sandbox::new("binary_previous");
-    let node = Node::from_command(&sandbox, sandbox.command_of(&old, &[]));
-    let table = table([node.url()], "kv.default").await;
-    table.put("k", "v", Context::default()).await.unwrap();
-    assert_eq!(table.get("k").await.unwrap().values[0].bytes, "v");
-}
-
 // Promise: P20, P21
 #[tokio::test]
 async fn a_binary_client_has_the_present_rights_of_its_role_and_no_verb_of_peers() {

@@ -88,7 +88,7 @@ fn a_directory_from_before_a_forgotten_drop_brings_nothing_back_and_deletes_the_
 }
 
 #[test]
-fn a_schema_that_the_last_release_has_filled_is_freed_by_finalizing() {
+fn a_schema_that_an_old_release_has_filled_is_freed_by_converting() {
     let Some(old) = released("31a6729f") else { return };
     let sandboxes = Sandboxes::new("forgets_full", 1);
     let sandbox = sandboxes.of(1);
@@ -104,10 +104,9 @@ fn a_schema_that_the_last_release_has_filled_is_freed_by_finalizing() {
     assert!((0..40).any(|_| !run(&cql)));
     assert!(node.stop().success());
 
+    succeeds(&mut crate::convert::convert(sandbox));
     let node = Node::start(sandbox, &[]);
     let (cql, warnings) = (sandboxes.cql(1, CLIENT), || node.get("/v1/status").json()["warnings"].to_string());
-    assert!(!run(&cql) && warnings().contains("kula upgrade finalize"), "{}", warnings());
-    succeeds(&mut kula(&node, "upgrade finalize"));
     wait_for("a small file", HANG, || fs::metadata(sandbox.data().join("schema.state")).unwrap().len() < 100_000);
     assert!(run(&cql) && !warnings().contains("schema"));
 }

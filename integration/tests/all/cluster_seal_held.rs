@@ -1,6 +1,4 @@
 //! Seals beside absent, moving and damaged replicas: each holds its own ranges, and the others go on.
-//!
-//! Each story is played in a new cluster, and in one that came from release 0.3.0 in the middle of a round.
 
 mod restores;
 
@@ -10,20 +8,13 @@ use crate::{
     cluster_grows::{commit, wait_moved},
     cluster_repair::{files, overwrite},
     cluster_seal::{compact, is_on_disk},
-    harness::{Client, HANG, binary},
+    harness::{Client, HANG},
     level::Level,
-    upgrade::released,
     wan::{Site, Wan},
 };
 use kula_cql::protocol::Consistency;
-use restores::backup_and_restores;
 use serde_json::{Value, json};
-use std::{
-    cell::RefCell,
-    collections::{BTreeMap, BTreeSet},
-    path::PathBuf,
-    rc::Rc,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 const SETTINGS: [&str; 3] = ["repair.seal_every=1s", "storage.compression=none", "storage.shards=1"];
 const COLUMNS: &str = "(k text PRIMARY KEY, v text) WITH gc_grace_seconds = 1";
@@ -51,77 +42,33 @@ fn is_owner(client: &Client, table: &str, key: &str) -> bool {
     !client.get(&format!("/v1/replica/{}/{key}", table.replace('.', "/"))).text().contains("K0408")
 }
 
-fn sandboxes(story: &str, old: Option<&PathBuf>, nodes: usize) -> Sandboxes {
-    Sandboxes::new(&format!("held_{story}_{}", if old.is_some() { "upgraded" } else { "new" }), nodes)
+fn sandboxes(story: &str, nodes: usize) -> Sandboxes {
+    Sandboxes::new(&format!("held_{story}"), nodes)
 }
 
 impl<'a> Story<'a> {
-    fn start(sandboxes: &'a Sandboxes, old: Option<PathBuf>) -> Self {
-        Story::start_with(sandboxes, old, |number| (sandboxes.of(number).address.clone(), "dc1"))
+    fn start(sandboxes: &'a Sandboxes) -> Self {
+        Story::start_with(sandboxes, |number| (sandboxes.of(number).address.clone(), "dc1"))
     }
 
     /// A cluster with rows in `shop.t`. `place` gives the address at which peers reach a node, and its data centre.
-    fn start_with(
-        sandboxes: &'a Sandboxes,
-        old: Option<PathBuf>,
-        place: impl Fn(usize) -> (String, &'static str) + 'a,
-    ) -> Self {
-        let (size, is_upgraded) = (sandboxes.members.len(), old.is_some());
-        let release = Rc::new(RefCell::new(old));
-        let chosen = release.clone();
+    fn start_with(sandboxes: &'a Sandboxes, place: impl Fn(usize) -> (String, &'static str) + 'a) -> Self {
+        let size = sandboxes.members.len();
         let cluster = Cluster::start_by(sandboxes, move |number| {
-            let mut command = sandboxes.of(number).command_of(chosen.borrow().as_deref().unwrap_or(binary()), &[]);
+            let mut command = sandboxes.of(number).command(&[]);
             let (address, dc) = place(number);
             command.args([format!("--name={}", name(number)), format!("--expect={size}")]);
             command.args([format!("--set=listen.advertise={address}"), format!("--set=node.dc={dc}")]);
-            // Rounds cost CPU for each ring partition, and 0.3.0 lacks the setting.
-            command.args((!is_upgraded).then_some("--set=join.partitions=32"));
+            // Rounds cost CPU for each ring partition.
+            command.arg("--set=join.partitions=32");
             command.args(SETTINGS.map(|setting| format!("--set={setting}")));
             command.args((1..=size).map(|seed| format!("--seed={}:7000", place(seed).0)));
             command
         });
-        let mut story = Story { sandboxes, cluster, at: 1 };
+        let story = Story { sandboxes, cluster, at: 1 };
         replicate(&sandboxes.cql(1, CLIENT), "CREATE", 3);
         story.fill("shop.t");
-        if is_upgraded {
-            release.take();
-            story.upgrade_in_a_round();
-        }
         story
-    }
-
-    /// A small budget keeps one round in its comparison while the nodes change their release.
-    fn upgrade_in_a_round(&mut self) {
-        self.wait_rounds("shop.t", 1);
-        self.run(Consistency::All, ["CREATE TABLE shop.bulk (k int, c int, v text, PRIMARY KEY (k, c))".into()]);
-        self.set_budget("repair=1048576");
-        let insert = |key| format!("INSERT INTO shop.bulk (k, c, v) VALUES ({key}, 0, '{}')", "x".repeat(300_000));
-        let mut written_under: Option<Value> = None;
-        wait_for("a round that compares", HANG, || {
-            let view = tombstone(self.node(), "shop.bulk", "any");
-            let is_comparing = written_under.is_some() && view.to_string().contains("comparing");
-            let sealed = Some(view["sealed_until"].clone());
-            // A round can pass unseen, so each one gets the same rows anew.
-            if !is_comparing && written_under != sealed {
-                self.run(Consistency::All, (0..8 * self.cluster.size()).map(insert));
-                written_under = sealed;
-            }
-            is_comparing
-        });
-        for number in 1..=self.cluster.size() {
-            assert!(self.cluster.stop(number).success());
-            self.cluster.spawn_with(number, &["--set=repair.budget=1048576"]);
-            self.cluster.wait_ready(number);
-        }
-        self.cluster.wait_linked();
-        wait_for("the upgrade", HANG, || self.node().kula(&["upgrade", "finalize"]).status.success());
-        self.set_budget("repair=32MiB");
-        // Fallback writes of 0.3.0 cannot be sent again, so the first new rounds of each range need every member's word.
-        self.wait_rounds("shop.t", 3);
-        let newest = tombstone(self.node(), "shop.t", "any")["newest_sealed_until"].take();
-        wait_for("that round in all ranges", HANG, || {
-            keys().all(|key| tombstone(self.node(), "shop.t", &key)["sealed_until"].as_str() >= newest.as_str())
-        });
     }
 
     fn set_budget(&self, rate: &str) {
@@ -213,9 +160,13 @@ impl<'a> Story<'a> {
     }
 }
 
-fn absent_leader(old: Option<PathBuf>) {
-    let sandboxes = sandboxes("absent", old.as_ref(), 6);
-    let mut story = Story::start(&sandboxes, old);
+#[test]
+fn an_absent_leader_holds_exactly_its_ranges() {
+    if Level::Ci.skips("it waits for many rounds") {
+        return;
+    }
+    let sandboxes = sandboxes("absent", 6);
+    let mut story = Story::start(&sandboxes);
     let (owners, ring) = (story.owners("shop.t"), story.node().get("/v1/ring").json());
     let lowest = ring["nodes"].as_array().unwrap().iter().min_by_key(|node| node["id"].as_str()).unwrap();
     let absent = (1..=6).find(|number| lowest["name"] == name(*number)).unwrap();
@@ -263,9 +214,13 @@ fn absent_leader(old: Option<PathBuf>) {
     wait_for("the end of the holder's metric", HANG, || !has_holder(&story));
 }
 
-fn paused_transfer(old: Option<PathBuf>) {
-    let sandboxes = sandboxes("paused", old.as_ref(), 6);
-    let mut story = Story::start(&sandboxes, old);
+#[test]
+fn a_paused_transfer_holds_only_the_ranges_that_move() {
+    if Level::All.skips("it waits for many rounds") {
+        return;
+    }
+    let sandboxes = sandboxes("paused", 6);
+    let mut story = Story::start(&sandboxes);
     let before = story.owners("shop.t");
     // Without n6 its ranges cannot move before the pause.
     story.cluster.kill(6);
@@ -295,9 +250,13 @@ fn paused_transfer(old: Option<PathBuf>) {
     story.assert_all_goes("shop.t");
 }
 
-fn damaged_only_copy(old: Option<PathBuf>) {
-    let sandboxes = sandboxes("damaged", old.as_ref(), 3);
-    let story = Story::start(&sandboxes, old);
+#[test]
+fn a_damaged_block_holds_only_its_range_of_its_table() {
+    if Level::Ci.skips("it waits for many rounds") {
+        return;
+    }
+    let sandboxes = sandboxes("damaged", 3);
+    let story = Story::start(&sandboxes);
     let replication = "{'class': 'SimpleStrategy', 'replication_factor': 1}";
     story.run(Consistency::All, [format!("CREATE KEYSPACE once WITH replication = {replication}")]);
     story.fill("once.t");
@@ -325,9 +284,13 @@ fn damaged_only_copy(old: Option<PathBuf>) {
     story.assert_all_goes("once.t");
 }
 
-fn never_all_up(old: Option<PathBuf>) {
-    let sandboxes = sandboxes("in_turn", old.as_ref(), 6);
-    let mut story = Story::start(&sandboxes, old);
+#[test]
+fn every_range_is_sealed_again_and_again_while_nodes_are_down_in_turn() {
+    if Level::All.skips("it waits for many rounds") {
+        return;
+    }
+    let sandboxes = sandboxes("in_turn", 6);
+    let mut story = Story::start(&sandboxes);
     story.run(Consistency::All, ["CREATE TABLE shop.c (k text PRIMARY KEY, n counter)".into()]);
     story.cluster.kill(1);
     let (mut seals, mut turns) = (BTreeMap::<_, BTreeSet<String>>::new(), 0);
@@ -361,8 +324,12 @@ fn never_all_up(old: Option<PathBuf>) {
     story.cluster.assert_calm();
 }
 
-fn cut_off_datacentre(old: Option<PathBuf>) {
-    let sandboxes = sandboxes("cut_off", old.as_ref(), 5);
+#[test]
+fn a_data_centre_that_is_cut_off_for_many_rounds_loses_nothing() {
+    if Level::All.skips("it waits for many rounds") {
+        return;
+    }
+    let sandboxes = sandboxes("cut_off", 5);
     let place = |number: usize| (sandboxes.home.address_of(100 + number), if number > 3 { "dc2" } else { "dc1" });
     let site = |number: usize| Site {
         side: usize::from(number > 3),
@@ -370,7 +337,7 @@ fn cut_off_datacentre(old: Option<PathBuf>) {
         advertises: format!("{}:7000", place(number).0),
     };
     let wan = Wan::new((1..=5).map(site).collect());
-    let mut story = Story::start_with(&sandboxes, old, place);
+    let mut story = Story::start_with(&sandboxes, place);
     let near = "CREATE KEYSPACE near WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 3}";
     story.run(Consistency::All, [near, "CREATE TABLE shop.c (k text PRIMARY KEY, n counter)"].map(String::from));
     story.fill("near.t");
@@ -406,8 +373,8 @@ fn the_status_names_the_budget_while_rounds_are_behind() {
     if Level::All.skips("it waits for a slow round") {
         return;
     }
-    let sandboxes = sandboxes("behind", None, 2);
-    let story = Story::start(&sandboxes, None);
+    let sandboxes = sandboxes("behind", 2);
+    let story = Story::start(&sandboxes);
     story.set_budget("repair=1MiB");
     let (mut numbers, value) = (0.., "x".repeat(500_000));
     wait_for("the warning", HANG, || {
@@ -418,31 +385,3 @@ fn the_status_names_the_budget_while_rounds_are_behind() {
     story.set_budget("repair=64MiB");
     wait_for("the end of the warning", HANG, || !story.kula("status").contains("K0221"));
 }
-
-/// A story's two tests, with the lowest level that runs it in a new cluster.
-macro_rules! play {
-    ($story:ident, $new:ident, $name:ident) => {
-        mod $name {
-            use super::*;
-
-            #[test]
-            fn in_a_new_cluster() {
-                if !Level::$new.skips("it waits for many rounds") {
-                    $story(None);
-                }
-            }
-
-            #[test]
-            fn after_an_upgrade() {
-                released("31a6729f").into_iter().for_each(|old| $story(Some(old)));
-            }
-        }
-    };
-}
-
-play!(absent_leader, Ci, an_absent_leader_holds_exactly_its_ranges);
-play!(paused_transfer, All, a_paused_transfer_holds_only_the_ranges_that_move);
-play!(damaged_only_copy, Ci, a_damaged_block_holds_only_its_range_of_its_table);
-play!(never_all_up, All, every_range_is_sealed_again_and_again_while_nodes_are_down_in_turn);
-play!(cut_off_datacentre, All, a_data_centre_that_is_cut_off_for_many_rounds_loses_nothing);
-play!(backup_and_restores, All, a_backup_and_a_time_with_held_ranges_are_restored_here_and_onto_another_ring);

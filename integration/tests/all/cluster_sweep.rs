@@ -19,7 +19,6 @@ fn add_sealed_row(sandbox: &Sandbox) {
     let clock = kula_clock::ManualClock::at(Timestamp::MAX);
     let mut opened = kula_storage::open(Arc::new(disk), &config, &clock, Loss::Refuse).unwrap();
     let shard = &mut opened.engine.shards[0];
-    shard.use_newest_format();
     let table = shard.live().iter().max_by_key(|meta| meta.bytes()).unwrap().table;
     let page = shard.read_range(table, DecoratedKey::before(Token::MIN), Token::MAX, PageBudget::default()).unwrap();
     let (_, delta) = page.rows.into_iter().find(|(key, _)| key.key.as_bytes() == b"k0").unwrap();

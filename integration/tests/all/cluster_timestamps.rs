@@ -161,7 +161,7 @@ fn a_truncate_removes_what_came_before_it_at_any_timestamp_and_fails_no_request(
 }
 
 #[test]
-fn the_python_driver_gets_cassandras_results_from_a_sealed_table_of_the_last_release() {
+fn the_python_driver_gets_cassandras_results_from_a_sealed_table_of_an_old_release() {
     let Some(old) = released("615e5a7a") else { return };
     let (sandboxes, release) = (Sandboxes::new("timestamps_upgrade", 3), Cell::new(old.as_path()));
     let mut cluster = Cluster::start_by(&sandboxes, |number| {
@@ -175,19 +175,12 @@ fn the_python_driver_gets_cassandras_results_from_a_sealed_table_of_the_last_rel
     wait_rounds(cluster.node(1), "old", 1);
 
     release.set(binary());
-    for number in 1..=3 {
-        assert!(cluster.stop(number).success());
-        cluster.restart(number);
-    }
+    cluster.kill_all();
+    sandboxes.members.iter().for_each(|it| drop(crate::tls::succeeds(&mut crate::convert::convert(it))));
+    (1..=3).for_each(|number| cluster.spawn(number));
+    (1..=3).for_each(|number| cluster.wait_ready(number));
     cluster.wait_linked();
     let cql = connect(&sandboxes, 1);
-    for (text, words) in [
-        ("UPDATE s.old USING TIMESTAMP 5 SET v = 1 WHERE k = 'k'", "K0127"),
-        ("ALTER TABLE s.old WITH timestamps = 'server'", "kula upgrade finalize"),
-    ] {
-        assert!(cql.query(text).unwrap_err().to_string().contains(words), "{text}");
-    }
-    assert!(cluster.node(1).kula(&["upgrade", "finalize"]).status.success());
     assert!(cql.rows("DESCRIBE TABLE s.old").unwrap().concat().concat().contains("gc_grace_seconds = 864000"));
     cql.query("ALTER TABLE s.old WITH gc_grace_seconds = 3600").unwrap();
     create(&cql, "new", "");

@@ -3,9 +3,9 @@
 use crate::{
     backup::{assert_nowhere, backup, files, json_of, store_in},
     cluster::{Cluster, Sandboxes, arguments, name, wait_for},
-    cluster_grows::{commit, give_up, plan, wait_moved, waits},
+    cluster_grows::{commit, plan, wait_moved, waits},
     columns::{cql, said},
-    harness::{DEADLINE, HANG, Node, Sandbox, binary, program, refused, skip},
+    harness::{DEADLINE, HANG, Node, Sandbox, program, refused, skip},
     load::{Load, Outcome, assert_all_there},
     restore_table::{kula, script},
     storage_tasks::run_task,
@@ -559,48 +559,4 @@ fn a_founder_or_a_replacement_without_the_key_gets_data_only_with_its_operators_
     wait_for("the warning", HANG, || {
         member.get("/v1/status").text().contains("lay in the clear at n3 when last heard")
     });
-}
-
-#[test]
-fn an_encrypted_node_does_not_join_a_cluster_that_can_still_go_back() {
-    let Some(earlier) = released("31a6729f") else { return };
-    let sandboxes = Sandboxes::new("encryption_too_early", 2);
-    let (old, new) = (sandboxes.of(1), sandboxes.of(2));
-    let member = Node::from_command(old, old.command_of(&earlier, &[]));
-    assert_eq!(member.put("/kv/kv/default/k", "v").status, 204);
-    let arguments = arguments(2, &[old], &["--set", &format!("encryption.key={}", master_key(new, 1))]);
-    let spawn = || Node::spawn(new, new.command(&Vec::from_iter(arguments.iter().map(String::as_str))));
-    assert!(!spawn().wait().success() && new.log().contains("K0632"), "{}", new.log());
-
-    assert!(member.stop().success());
-    let (member, _newcomer) = (Node::start(old, &[]), spawn());
-    wait_for("the node to wait", HANG, || waits(&member, &name(2)));
-    fails_with(&mut kula(&member, "plan join n2"), &["n2 is encrypted", "upgrade finalize"]);
-    succeeds(&mut kula(&member, "upgrade finalize"));
-    commit(&member, &[json!({ "change": "join", "node": name(2) })]);
-    wait_moved(&member);
-    assert_eq!(member.get("/kv/kv/default/k").text(), "v");
-    assert!(member.get("/v1/status").json()["master_keys"]["n2"].is_string());
-}
-
-#[test]
-fn an_encrypted_node_ends_once_an_older_ring_has_it_and_the_cluster_can_take_it_out() {
-    let Some(earlier) = released("31a6729f") else { return };
-    let sandboxes = Sandboxes::new("encryption_in_older_ring", 4);
-    let (seeds, new) = (Vec::from_iter(&sandboxes.members), sandboxes.of(4));
-    let setting = format!("encryption.key={}", master_key(new, 1));
-    let command = |number, binary: &Path, further: &[&str]| {
-        let arguments = arguments(number, &seeds, further);
-        sandboxes.of(number).command_of(binary, &Vec::from_iter(arguments.iter().map(String::as_str)))
-    };
-    let mut members = [1, 2, 3].map(|number| Node::spawn(sandboxes.of(number), command(number, &earlier, &[])));
-    let mut founder = Node::spawn(new, command(4, binary(), &["--set", &setting]));
-    assert!(!founder.wait().success() && new.log().contains("K0632"), "{}", new.log());
-    members.iter_mut().for_each(Node::wait_ready);
-    assert_eq!(members[0].put("/kv/kv/default/k", "v").status, 204);
-
-    let member = &members[0];
-    give_up(member, &name(4));
-    wait_moved(member);
-    assert_eq!(member.at_level("all").get("/kv/kv/default/k").text(), "v");
 }

@@ -15,13 +15,16 @@ use std::{
 };
 
 /// A whole table, as the release that wrote it has read it.
-#[derive(Deserialize)]
-struct Read {
+#[derive(Clone, Default, Deserialize)]
+pub struct Read {
     /// The path of a scan, or a `SELECT`.
-    query: String,
+    pub query: String,
     rows: Vec<Value>,
     /// The end of the rows' TTL, in seconds since 1970.
     expires: Option<u64>,
+    /// The nodes without which the table is not whole at `QUORUM`.
+    #[serde(default)]
+    pub needs: Vec<String>,
 }
 
 /// A lifetime under which the fixtures' snapshots have not expired.
@@ -34,10 +37,23 @@ fn succeeded(output: Output) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-fn unpack(commit: &str, directory: &Path) -> Vec<Read> {
-    let archive = format!("{}/../../integration/fixtures/{commit}.tar.gz", env!("CARGO_MANIFEST_DIR"));
+pub fn extract(name: &str, directory: &Path) {
+    let archive = format!("{}/../../integration/fixtures/{name}.tar.gz", env!("CARGO_MANIFEST_DIR"));
     succeeded(Command::new("tar").args(["-xzf", &archive, "-C"]).arg(directory).output().unwrap());
+}
+
+fn unpack(commit: &str, directory: &Path) -> Vec<Read> {
+    extract(commit, directory);
     recorded(&directory.join("reads.json"))
+}
+
+fn unpack_converted(commit: &str, sandboxes: &Sandboxes) -> Vec<Read> {
+    let reads = unpack(commit, &sandboxes.home.directory);
+    let key = key_setting(&sandboxes.home.directory).map(|it| it.replace("encryption.key", "--encryption-key"));
+    for sandbox in &sandboxes.members {
+        succeeded(crate::convert::convert(sandbox).args(&key).output().unwrap());
+    }
+    reads
 }
 
 /// The setting that opens the directories of a fixture; None if they are not encrypted.
@@ -68,20 +84,28 @@ fn is_same_entry(found: &Value, recorded: &Value) -> bool {
     })
 }
 
-fn assert_whole(node: &Client, reads: &[Read]) {
-    for Read { query, rows, .. } in reads {
-        let is_scan = query.starts_with('/');
-        let text = match is_scan {
-            true => node.ask("GET", query, &[("Kula-Consistency", "one")], b"").text(),
-            false => succeeded(node.kula(&["cql", "--output", "json", "-e", query])),
-        };
-        let found: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
-        assert_eq!(found.len(), rows.len(), "{query}: {text}");
-        for (found, recorded) in found.iter().zip(rows) {
-            let is_same = if is_scan { is_same_entry(found, recorded) } else { found == recorded };
-            assert!(is_same, "{query}: {found} is not {recorded}");
-        }
-    }
+/// How the table differs from its record, if it does.
+pub fn differs(node: &Client, Read { query, rows, .. }: &Read, level: &str) -> Option<String> {
+    let is_scan = query.starts_with('/');
+    let (is_answer, text) = if is_scan {
+        let answer = node.ask("GET", query, &[("Kula-Consistency", level)], b"");
+        (answer.status == 200, answer.text())
+    } else {
+        let output = node.kula(&["cql", "--output", "json", "-e", &format!("CONSISTENCY {level}; {query}")]);
+        let is_answer = output.status.success();
+        (is_answer, String::from_utf8(if is_answer { output.stdout } else { output.stderr }).unwrap())
+    };
+    let is_recorded = |(line, recorded): (&str, &Value)| {
+        let found: Value = serde_json::from_str(line).unwrap();
+        if is_scan { is_same_entry(&found, recorded) } else { found == *recorded }
+    };
+    let is_whole = is_answer && text.lines().count() == rows.len() && text.lines().zip(rows).all(is_recorded);
+    (!is_whole).then(|| format!("{query} at {level}: {text} is not {}", json!(rows)))
+}
+
+#[track_caller]
+pub fn assert_whole(node: &Client, reads: &[Read], level: &str) {
+    reads.iter().for_each(|read| assert_eq!(differs(node, read, level), None));
 }
 
 fn run_task(node: &Client, task: &str) {
@@ -93,20 +117,19 @@ fn run_task(node: &Client, task: &str) {
     });
 }
 
-fn assert_opens_whole(commit: &str, format: u8) {
+fn assert_opens_whole(commit: &str) {
     let sandboxes = Sandboxes::new(&format!("fixture_{commit}"), 2);
-    let reads = unpack(commit, &sandboxes.home.directory);
+    let reads = unpack_converted(commit, &sandboxes);
     let key = key_setting(&sandboxes.home.directory);
     let further = Vec::from_iter(key.iter().flat_map(|key| ["--set", key]));
     let mut cluster = Cluster::start_with(&sandboxes, &further);
     cluster.wait_linked();
-    // A ring from before cluster formats existed counts as format 2.
-    assert_eq!(cluster.node(1).get("/v1/status").json()["format"], format.max(2));
+    assert_eq!(cluster.node(1).get("/v1/status").json()["format"], 7);
     for row in &reads.iter().find(|read| read.query == "/kv/hinted/lww").unwrap().rows {
         let path = format!("/v1/replica/hinted/lww/{}", row["key"].as_str().unwrap());
         wait_for(&format!("the hint for {path}"), HANG, || cluster.node(2).get(&path).text() == "hinted");
     }
-    assert_whole(cluster.node(1), &reads);
+    assert_whole(cluster.node(1), &reads, "one");
 
     // A scrub reads every byte, and a compaction merges the old SSTables with new ones.
     for task in ["scrub", "flush", "compact"] {
@@ -117,7 +140,7 @@ fn assert_opens_whole(commit: &str, format: u8) {
         cluster.restart(number);
     }
     cluster.wait_linked();
-    assert_whole(cluster.node(2), &reads);
+    assert_whole(cluster.node(2), &reads, "one");
 
     // The context of old siblings replaces them.
     let (node, path) = (cluster.node(1), "/kv/old/bucket/key2");
@@ -131,41 +154,41 @@ fn assert_opens_whole(commit: &str, format: u8) {
 
 #[test]
 fn directories_of_format_1_open_whole() {
-    assert_opens_whole("7f631c4", 1);
+    assert_opens_whole("7f631c4");
 }
 
 #[test]
 fn directories_of_format_2_open_whole() {
-    assert_opens_whole("25c1d2c5", 2);
+    assert_opens_whole("25c1d2c5");
 }
 
 #[test]
 fn directories_of_format_3_open_whole() {
-    assert_opens_whole("615e5a7a", 3);
+    assert_opens_whole("615e5a7a");
 }
 
 #[test]
 fn directories_of_format_4_open_whole() {
-    assert_opens_whole("0ef3b95b", 4);
+    assert_opens_whole("0ef3b95b");
 }
 
 #[test]
 fn directories_of_format_5_open_whole() {
-    assert_opens_whole("31a6729f", 5);
+    assert_opens_whole("31a6729f");
 }
 
 #[test]
 fn encrypted_directories_of_format_6_open_whole() {
-    assert_opens_whole("8346dd5a", 6);
+    assert_opens_whole("8346dd5a");
 }
 
 #[test]
 fn encrypted_directories_of_format_7_open_whole() {
-    assert_opens_whole("61beeb26", 7);
+    assert_opens_whole("61beeb26");
 }
 
 /// The events about rows, in an order that does not depend on which log answers first.
-fn row_events(feed: &str) -> BTreeSet<String> {
+pub fn row_events(feed: &str) -> BTreeSet<String> {
     let events = feed.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
     let of_rows = events.filter(|event| event["op"] != "mark" && event["op"] != "schema");
     of_rows.map(|event| json!([event["op"], event["key"], event["row"], event["timestamp"]]).to_string()).collect()
@@ -175,28 +198,20 @@ fn row_events(feed: &str) -> BTreeSet<String> {
 fn the_cursor_the_snapshots_and_the_dropped_names_of_format_5_serve_before_and_after_the_upgrade_is_finalized() {
     let sandboxes = Sandboxes::new("fixture_history", 2);
     let home = &sandboxes.home.directory;
-    let mut reads = unpack("31a6729f", home);
+    let mut reads = unpack_converted("31a6729f", &sandboxes);
     // Only n1 has these rows until its hints arrive.
     reads.retain(|read| read.query != "/kv/hinted/lww");
     let [cursor, changes] = ["cursor", "changes.jsonl"].map(|name| std::fs::read_to_string(home.join(name)).unwrap());
     let assert_serves = |node: &Client| {
-        assert_whole(node, &reads);
+        assert_whole(node, &reads, "one");
         let feed = succeeded(node.kula(&["changes", "old.scores", "--once", "--cursor", &cursor]));
         assert_eq!(row_events(&feed), row_events(&changes));
     };
     let mut cluster = Cluster::start_with(&sandboxes, HISTORY_KEPT);
     cluster.wait_linked();
     assert_serves(cluster.node(1));
-    // The scales of keys are bytes of format 6.
-    let cql = |node: usize, text: &str| succeeded(cluster.node(node).kula(&["cql", "--output", "json", "-e", text]));
-    cql(
-        1,
-        "CREATE TABLE kv.prices (k int, c decimal, PRIMARY KEY (k, c)); INSERT INTO kv.prices (k, c) VALUES (1, 1.50)",
-    );
     succeeded(cluster.node(1).kula(&["upgrade", "finalize"]));
     assert_serves(cluster.node(2));
-    let prices = cql(1, "INSERT INTO kv.prices (k, c) VALUES (1, 2.50); SELECT c FROM kv.prices");
-    assert_eq!(Vec::from_iter(prices.lines()), [r#"{"c":"1.5"}"#, r#"{"c":"2.50"}"#]);
 
     for number in 1..=2 {
         cluster.kill(number);
@@ -209,11 +224,11 @@ fn the_cursor_the_snapshots_and_the_dropped_names_of_format_5_serve_before_and_a
     let create = "CREATE KEYSPACE ended WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1};
         CREATE TABLE ended.t (k int PRIMARY KEY, v text)";
     succeeded(cluster.node(1).kula(&["cql", "-e", create]));
-    assert_whole(cluster.node(2), &[Read { query: "SELECT * FROM ended.t".into(), rows: Vec::new(), expires: None }]);
+    assert_whole(cluster.node(2), &[Read { query: "SELECT * FROM ended.t".into(), ..Read::default() }], "one");
     for table in ["old.gone", "old.emptied"] {
         succeeded(cluster.node(1).kula(&["table", "restore", table]));
     }
-    assert_whole(cluster.node(2), &recorded(&home.join("restored.json")));
+    assert_whole(cluster.node(2), &recorded(&home.join("restored.json")), "one");
     cluster.assert_calm();
 }
 
@@ -221,7 +236,7 @@ fn the_cursor_the_snapshots_and_the_dropped_names_of_format_5_serve_before_and_a
 fn the_audit_the_settings_the_cursor_and_the_snapshots_of_format_6_stay_in_force() {
     let sandboxes = Sandboxes::new("fixture_audit", 2);
     let home = &sandboxes.home.directory;
-    unpack("8346dd5a", home);
+    unpack_converted("8346dd5a", &sandboxes);
     let audit = || {
         let files = crate::backup::files(&sandboxes.of(1).data().join("audit"));
         String::from_iter(files.iter().map(|file| std::fs::read_to_string(file).unwrap()))
@@ -248,47 +263,14 @@ fn the_audit_the_settings_the_cursor_and_the_snapshots_of_format_6_stay_in_force
     for table in ["old.gone", "old.emptied"] {
         succeeded(node.kula(&["table", "restore", table]));
     }
-    assert_whole(cluster.node(2), &recorded(&home.join("restored.json")));
+    assert_whole(cluster.node(2), &recorded(&home.join("restored.json")), "one");
     cluster.assert_calm();
-}
-
-#[test]
-fn at_format_6_a_node_gives_only_its_own_audit_and_says_so_and_compact_tables_are_refused() {
-    let sandboxes = Sandboxes::new("fixture_audit_gathered", 2);
-    unpack("8346dd5a", &sandboxes.home.directory);
-    let key = key_setting(&sandboxes.home.directory).unwrap();
-    let further = ["--set", &key];
-    let cluster = Cluster::start_with(&sandboxes, &further);
-    cluster.wait_linked();
-    let cql = |number, text| cluster.node(number).kula(&["cql", "-e", text]);
-    succeeded(cql(2, "SELECT v FROM old.audited"));
-    let audit = |number| {
-        let Output { status, stdout, stderr } =
-            cluster.node(number).kula(&["audit", "-t", "old.audited", "--output", "json"]);
-        let [lines, said] = [stdout, stderr].map(|text| String::from_utf8(text).unwrap());
-        let nodes = lines.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()["node"].clone());
-        let nodes = BTreeSet::from_iter(nodes.map(|node| node.as_str().unwrap().to_owned()));
-        (status.code().unwrap(), Vec::from_iter(nodes).join(" "), said)
-    };
-    for (number, own, other) in [(1, "n1", "n2"), (2, "n2", "n1")] {
-        let (code, nodes, said) = audit(number);
-        assert_eq!((code, &*nodes), (3, own), "{said}");
-        let warning = format!("lacks lines of {other}: before `kula upgrade finalize`");
-        assert!(said.contains(&warning) && said.contains("not upgraded"), "{said}");
-    }
-    let create = "CREATE TABLE old.compact (k int, c int, v int, PRIMARY KEY (k, c)) WITH COMPACT STORAGE";
-    let refused = cql(1, create);
-    assert!(!refused.status.success() && String::from_utf8_lossy(&refused.stderr).contains("finalize"), "{refused:?}");
-
-    succeeded(cluster.node(1).kula(&["upgrade", "finalize"]));
-    assert_eq!(audit(1), (0, "n1 n2".into(), String::new()));
-    succeeded(cql(1, create));
 }
 
 #[test]
 fn snapshots_and_paxos_state_of_format_4_serve_before_and_after_the_upgrade_is_finalized() {
     let sandboxes = Sandboxes::new("fixture_snapshots", 2);
-    let reads = unpack("0ef3b95b", &sandboxes.home.directory);
+    let reads = unpack_converted("0ef3b95b", &sandboxes);
     let cluster = Cluster::start_with(&sandboxes, SNAPSHOTS_KEPT);
     cluster.wait_linked();
     let node = cluster.node(1);
@@ -310,50 +292,33 @@ fn snapshots_and_paxos_state_of_format_4_serve_before_and_after_the_upgrade_is_f
     succeeded(node.kula(&["upgrade", "finalize"]));
     change_and_undo();
     succeeded(node.kula(&["table", "restore", "old.emptied"]));
-    assert_whole(cluster.node(2), &recorded(&sandboxes.home.directory.join("restored.json")));
-    assert_whole(cluster.node(2), &reads[reads.iter().position(|read| read.query.contains("old.people")).unwrap()..]);
+    assert_whole(cluster.node(2), &recorded(&sandboxes.home.directory.join("restored.json")), "one");
+    assert_whole(
+        cluster.node(2),
+        &reads[reads.iter().position(|read| read.query.contains("old.people")).unwrap()..],
+        "one",
+    );
     cluster.assert_calm();
 }
 
 #[test]
-fn an_index_of_vectors_from_before_the_upgrade_is_finalized_stays_exact_until_it_is_created_again() {
+fn an_index_of_vectors_of_format_4_stays_exact_until_it_is_created_again() {
     let sandboxes = Sandboxes::new("fixture_vectors", 2);
-    unpack("0ef3b95b", &sandboxes.home.directory);
+    let mut reads = unpack_converted("0ef3b95b", &sandboxes);
+    reads.retain(|read| read.query.contains("old.people") && read.query.contains("ANN OF"));
+    assert!(!reads.is_empty());
     let cluster = Cluster::start_with(&sandboxes, SNAPSHOTS_KEPT);
-    cluster.wait_linked();
     let node = cluster.node(1);
-    let run = |statements: &str| node.kula(&["cql", "-e", statements]);
-    let has_mode = |table| succeeded(node.kula(&["table", "show", table, "--output", "json"])).contains("search_mode");
-    let create = "CREATE INDEX IF NOT EXISTS i ON old.fresh (v) USING 'sai'";
-    succeeded(run("CREATE TABLE old.fresh (k int PRIMARY KEY, v vector<float, 128>)"));
-    let refused = run(&format!("{create} WITH OPTIONS = {{'search_mode': 'approximate'}}"));
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("kula upgrade finalize"), "{refused:?}");
-    succeeded(run(create));
-    succeeded(node.kula(&["upgrade", "finalize"]));
-    succeeded(run(&format!("{create}; CREATE INDEX IF NOT EXISTS ON old.fresh (v) USING 'sai'")));
-    assert!(!has_mode("old.people") && !has_mode("old.fresh"));
-
-    // The cosine to the first vector falls as the key rises.
-    let vector = |key: usize| format!("[40, {key}{}]", ", 0".repeat(126));
-    let insert = |key| format!("INSERT INTO old.fresh (k, v) VALUES ({key}, {});", vector(key));
-    succeeded(run(&String::from_iter((0..40).map(insert))));
-    run_task(node, "flush");
-    let query = format!("SELECT k FROM old.fresh ORDER BY v ANN OF {} LIMIT 10", vector(0));
-    let nearest = [Read { query, rows: (0..10).map(|key| json!({ "k": key })).collect(), expires: None }];
-    let searched_bytes = || {
-        let index = |node: &Client| {
-            let shown = succeeded(node.kula(&["table", "show", "old.fresh", "--output", "json"]));
-            serde_json::from_str::<Value>(&shown).unwrap()["indexes"][0].clone()
-        };
-        wait_for("the index", HANG, || (1..=2).all(|number| index(cluster.node(number))["state"] == "ready"));
-        assert_whole(node, &nearest);
-        index(node)["disk_bytes"].as_u64().unwrap()
-    };
-    let exact_bytes = searched_bytes();
-    // So few vectors are searched exactly in either mode. An index without codes must be, whatever its size.
-    succeeded(run(&format!("DROP INDEX old.i; {create}")));
-    assert!(has_mode("old.fresh"));
-    assert!((1..searched_bytes()).contains(&exact_bytes), "only the new index has codes");
+    let has_mode =
+        || succeeded(node.kula(&["table", "show", "old.people", "--output", "json"])).contains("search_mode");
+    let create = "CREATE INDEX IF NOT EXISTS ON old.people (near) USING 'sai' WITH OPTIONS = {'similarity_function': 'euclidean'}";
+    for (statements, is_new) in
+        [(create.to_owned(), false), (format!("DROP INDEX old.people_near_idx; {create}"), true)]
+    {
+        succeeded(node.kula(&["cql", "-e", &statements]));
+        assert_eq!(has_mode(), is_new);
+        wait_for("the index", HANG, || reads.iter().all(|read| differs(node, read, "one").is_none()));
+    }
 }
 
 fn assert_backup_is_restored_whole(commit: &str) {
@@ -368,7 +333,7 @@ fn assert_restores(sandbox: &Sandbox, folder: &str, options: &[&str], reads: &[R
     let mut restore = Command::new(binary());
     restore.args(["--at", &node.url(), "backup", "restore", "--from", &store]).args(options);
     succeeded(restore.env("KULA_BACKUP_PASSPHRASE", "the passphrase of the fixture").output().unwrap());
-    assert_whole(&node, reads);
+    assert_whole(&node, reads, "one");
 }
 
 #[test]

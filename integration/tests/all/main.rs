@@ -57,6 +57,7 @@ mod conditional_faults;
 mod conditional_future;
 mod connections;
 mod container;
+mod convert;
 mod cql_answers;
 mod cql_batches;
 mod cql_cases;

@@ -6,8 +6,7 @@ use crate::{
     columns::cql,
     harness::{HANG, Node, Sandbox},
     restore_table::{kula, script},
-    tls::{Secure, fails_with, succeeds},
-    upgrade::released,
+    tls::{fails_with, succeeds},
 };
 use kula_cql::{
     client::{Blocking, Config, Options},
@@ -190,31 +189,4 @@ fn a_flood_of_prepared_statements_is_counted_and_logged_once() {
     assert!(!node.get("/metrics").text().contains("kula_cql_prepared_evicted_total 0\n"));
     wait_for("the log line", HANG, || sandbox.log().contains("prepared_evicted"));
     assert_eq!(sandbox.log().matches("prepared_evicted").count(), 1);
-}
-
-#[test]
-fn a_weight_a_time_limit_and_a_long_setting_wait_until_the_upgrade_is_finalized() {
-    let Some(old) = released("8346dd5a") else { return };
-    let cluster = Secure(Sandbox::new("neighbours_finalize"));
-    let up = cluster.local(&format!("cluster up 1 --secure --base {}", cluster.0.address_of(0)));
-    let envs = up.get_envs().filter_map(|(name, value)| Some((name, value?)));
-    succeeds(std::process::Command::new(old).args(up.get_args()).envs(envs).current_dir(&cluster.0.directory));
-    succeeds(&mut cluster.local("cluster down"));
-    succeeds(&mut cluster.local("cluster start n1"));
-    succeeds(&mut cluster.kula("role create batch --in-flight 8"));
-    let long = format!("config set guardrails.partition_denylist={}:7", ["a.t"; 20].join(":7,"));
-    let hashed =
-        "CREATE ROLE app WITH HASHED PASSWORD = '$2a$10$Gpk6AvsosEcy52be2h8BeuLkjq7OMjU0NZQHannoljqRT2xKRCNjm'";
-    let operator = crate::roles::cql(&cluster, None, kula_cql::protocol::Version::V5).unwrap();
-    assert!(operator.query(hashed).unwrap_err().to_string().contains("kula upgrade finalize"));
-    let changes = [
-        "role alter batch --weight 4",
-        "role alter batch --statement-timeout-ms 9",
-        "role create müller",
-        "revoke SELECT on all tables in kv from batch",
-        &long,
-    ];
-    changes.iter().for_each(|change| fails_with(&mut cluster.kula(change), &["kula upgrade finalize"]));
-    succeeds(&mut cluster.kula("upgrade finalize --yes"));
-    changes.iter().for_each(|change| drop(succeeds(&mut cluster.kula(change))));
 }

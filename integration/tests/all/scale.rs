@@ -1,11 +1,10 @@
 //! Settings and bounds for large machines: many tables with few descriptors, connections, and rates that change at run time.
 
 use crate::{
-    cluster::{Sandboxes, arguments, wait_for},
+    cluster::wait_for,
     harness::{HANG, Node, Sandbox, refused},
     restore_table::kula,
     tls::{fails_with, succeeds},
-    upgrade::released,
 };
 use std::{
     io::{Read, Write},
@@ -103,26 +102,4 @@ fn a_rate_changes_without_a_restart_and_a_bad_one_changes_nothing() {
     assert!(!is_done());
     succeeds(&mut kula(&node, "rate compaction=off"));
     wait_for("the merge", HANG, is_done);
-}
-
-#[test]
-fn a_node_that_joins_before_the_upgrade_is_finalized_can_go_back_to_the_last_release() {
-    let Some(old) = released("615e5a7a") else { return };
-    let sandboxes = Sandboxes::new("scale_stripes", 2);
-    let start = |number: usize, binary: &Path| {
-        let mut words = arguments(number, &[sandboxes.of(1)], &[]);
-        words.extend(["--set", "storage.shards=4"].map(String::from));
-        let words: Vec<&str> = words.iter().map(String::as_str).collect();
-        Node::from_command(sandboxes.of(number), sandboxes.of(number).command_of(binary, &words))
-    };
-    let first = start(1, &old);
-    let second = start(2, crate::harness::binary());
-    wait_for("the second start", HANG, || sandboxes.of(2).log().contains("starts_again"));
-    let paths = || (0..40).map(|key| format!("/kv/kv/default/{key}"));
-    wait_for("two owners", HANG, || first.kula(&["status"]).status.success() && second.is_ready());
-    paths().for_each(|path| assert_eq!(first.at_level("all").put(&path, &path).status, 204));
-    assert!(second.stop().success());
-    let second = start(2, &old);
-    wait_for("the link", HANG, || second.at_level("all").get("/kv/kv/default/0").status == 200);
-    paths().for_each(|path| assert_eq!(second.at_level("all").get(&path).text(), path));
 }

@@ -64,10 +64,10 @@ fn readiness_says_how_far_the_replay_is_and_sighup_ends_no_node() {
     assert!(node.is_ready());
     node.kill();
 
-    // The ring is read after the replay, so this start stands still at the replay's end.
-    let ring = sandbox.data().join("ring.state");
-    fs::remove_file(&ring).unwrap();
-    assert!(Command::new("mkfifo").arg(&ring).status().unwrap().success());
+    // The schema is read after the replay, so this start stands still at the replay's end.
+    let schema = sandbox.data().join("schema.state");
+    fs::remove_file(&schema).unwrap();
+    assert!(Command::new("mkfifo").arg(&schema).status().unwrap().success());
     let node = Node::spawn(&sandbox, sandbox.command(&[]));
     wait_for("the end of the replay", HANG, || {
         node.try_ask("GET", "/healthz/ready", &[], b"").is_ok_and(|it| it.text().contains("replayed 100% of 1 MiB"))

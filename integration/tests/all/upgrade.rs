@@ -111,21 +111,37 @@ fn run_task(node: &Client, kind: &str) {
     });
 }
 
-/// Takes three nodes from the release `old_version` to this one, back and forward again, and leaves the finalizing to `end`.
-fn assert_upgrades(old: &Path, old_version: &str, end: impl FnOnce(&Rolling<'_>)) {
+// Promise: P18, R37, R38
+#[test]
+fn nodes_go_from_the_last_release_to_this_one_and_back_without_a_failed_request_until_the_upgrade_is_finalized() {
+    let Some(old) = released(LAST_RELEASE) else { return };
+    let (old, old_version) = (old.as_path(), "0.5.0");
     let (new, version) = (binary(), env!("CARGO_PKG_VERSION"));
-    let (sandboxes, release) = (Sandboxes::new(&format!("upgrade_{old_version}"), 3), Cell::new(old));
+    let (sandboxes, release) = (Sandboxes::new("upgrade", 3), Cell::new(old));
     let mut rolling = Rolling::start(&sandboxes, &release);
     rolling.restart(1, new);
     rolling.wait_versions([version, old_version, old_version]);
     (2..=3).for_each(|number| rolling.restart(number, new));
     (1..=3).for_each(|number| rolling.restart(number, old));
     rolling.wait_versions([old_version; 3]);
-    (1..=3).for_each(|number| rolling.restart(number, new));
+    (1..=2).for_each(|number| rolling.restart(number, new));
+    let refusal = rolling.finalize().unwrap_err();
+    assert!(refusal.contains("K0414") && refusal.contains("n3 knows only format 7"), "{refusal}");
+    rolling.restart(3, new);
     rolling.wait_versions([version; 3]);
-    end(&rolling);
+    assert_eq!([rolling.claim("before").status, rolling.claim("before").status], [204, 412]);
+    assert!(rolling.finalize().unwrap().starts_with("the cluster writes format 8"));
+    assert_eq!([rolling.claim("before").status, rolling.claim("after").status], [412, 204]);
 
-    let Rolling { cluster, acknowledged, .. } = rolling;
+    let Rolling { mut cluster, acknowledged, .. } = rolling;
+    wait_for("n3 to have the format", HANG, || cluster.node(3).get("/v1/upgrade").json()["format"] == 8);
+    cluster.kill(3);
+    release.set(old);
+    cluster.spawn(3);
+    assert!(!cluster.is_ready_in_the_end(3) && sandboxes.of(3).log().contains("K0606"));
+    release.set(new);
+    cluster.restart(3);
+    cluster.wait_linked();
     assert!(acknowledged.len() > 100, "too few writes to mean anything: {}", acknowledged.len());
     for number in 1..=3 {
         assert_all_there(cluster.node(number), "/kv", "quorum", &acknowledged);
@@ -133,25 +149,10 @@ fn assert_upgrades(old: &Path, old_version: &str, end: impl FnOnce(&Rolling<'_>)
     cluster.assert_calm();
 }
 
-// Promise: P18, R37, R38
-#[test]
-fn nodes_go_from_the_last_release_to_this_one_and_back_without_a_failed_request() {
-    assert_upgrades_with_conditional_writes(LAST_RELEASE, "0.5.0");
-}
-
 #[test]
 fn a_node_joins_a_cluster_of_the_last_release_and_leaves_after_finalizing() {
-    assert_moves_before_and_after_finalizing(LAST_RELEASE, |_| ());
-}
-
-#[test]
-fn a_cluster_with_a_node_of_format_6_moves_rows_and_after_finalizing_sstables() {
-    assert_moves_before_and_after_finalizing("8346dd5a", |joined| assert_eq!(sstable_bytes(joined), 0));
-}
-
-fn assert_moves_before_and_after_finalizing(commit_of_old: &str, check_joined: impl FnOnce(&Client)) {
-    let Some(old) = released(commit_of_old) else { return };
-    let (sandboxes, release) = (Sandboxes::new(&format!("upgrade_moves_{commit_of_old}"), 3), Cell::new(old.as_path()));
+    let Some(old) = released(LAST_RELEASE) else { return };
+    let (sandboxes, release) = (Sandboxes::new("upgrade_moves", 3), Cell::new(old.as_path()));
     let mut rolling = Rolling::start(&sandboxes, &release);
     let bulk = write_bulk(rolling.cluster.node(1));
     let spare = sandboxes.home.member("n4", &sandboxes.home.address_of(4));
@@ -160,7 +161,6 @@ fn assert_moves_before_and_after_finalizing(commit_of_old: &str, check_joined: i
     commit(&first, &[serde_json::json!({ "change": "join", "node": "n4" })]);
     wait_moved(&first);
     new.wait_ready();
-    check_joined(&new);
     assert_all_there(&new, "/kv", "all", &bulk);
 
     release.set(binary());
@@ -174,74 +174,4 @@ fn assert_moves_before_and_after_finalizing(commit_of_old: &str, check_joined: i
     wait_moved(&first);
     assert!(sstable_bytes(&first) > 0);
     assert_all_there(&first, "/v1/replica", "", &bulk);
-}
-
-// Promise: P18, R37, R38
-#[test]
-fn nodes_go_from_format_6_to_this_release_and_back_without_a_failed_request() {
-    assert_upgrades_with_conditional_writes("8346dd5a", "0.4.0");
-}
-
-// Promise: P18, R37, R38
-#[test]
-fn nodes_go_from_format_5_to_this_release_and_back_without_a_failed_request() {
-    assert_upgrades_with_conditional_writes("31a6729f", "0.3.0");
-}
-
-// Promise: P18, R37, R38
-#[test]
-fn nodes_go_from_format_4_to_this_release_and_back_without_a_failed_request() {
-    assert_upgrades_with_conditional_writes("0ef3b95b", "0.2.0");
-}
-
-fn assert_upgrades_with_conditional_writes(commit: &str, version: &str) {
-    let Some(old) = released(commit) else { return };
-    assert_upgrades(&old, version, |rolling| {
-        assert_eq!([rolling.claim("before").status, rolling.claim("before").status], [204, 412]);
-        assert!(rolling.finalize().unwrap().starts_with("the cluster writes format 8"));
-        assert_eq!([rolling.claim("before").status, rolling.claim("after").status], [412, 204]);
-    });
-}
-
-// Promise: P18, R37, R38
-#[test]
-fn nodes_go_from_format_3_to_this_release_and_back_without_a_failed_request() {
-    let Some(old) = released("615e5a7a") else { return };
-    assert_upgrades(&old, "0.1.0", |rolling| {
-        assert_eq!(rolling.claim("claim").problem(), (501, "K0502".into()));
-        assert!(rolling.finalize().unwrap().starts_with("the cluster writes format 8"));
-        assert_eq!([rolling.claim("claim").status, rolling.claim("claim").status], [204, 412]);
-    });
-}
-
-// Promise: P18, R37, R38
-#[test]
-fn nodes_go_to_this_release_and_back_without_a_failed_request_until_the_upgrade_is_finalized() {
-    let new = binary();
-    let Some(old) = released("25c1d2c5") else { return };
-    let (sandboxes, release) = (Sandboxes::new("upgrade", 3), Cell::new(old.as_path()));
-    let mut rolling = Rolling::start(&sandboxes, &release);
-    (1..=3).for_each(|number| rolling.restart(number, new));
-    (1..=3).for_each(|number| rolling.restart(number, &old));
-    (1..=2).for_each(|number| rolling.restart(number, new));
-    let refusal = rolling.finalize().unwrap_err();
-    assert!(refusal.contains("K0414") && refusal.contains("n3 knows only format 2"), "{refusal}");
-
-    rolling.restart(3, new);
-    assert!(rolling.finalize().unwrap().starts_with("the cluster writes format 8;"));
-    let Rolling { mut cluster, acknowledged, .. } = rolling;
-    wait_for("n3 to have the format", HANG, || cluster.node(3).get("/v1/upgrade").json()["format"] == 8);
-    cluster.kill(3);
-    release.set(&old);
-    cluster.spawn(3);
-    assert!(!cluster.is_ready_in_the_end(3) && sandboxes.of(3).log().contains("K0606"));
-
-    release.set(new);
-    cluster.restart(3);
-    cluster.wait_linked();
-    assert!(acknowledged.len() > 100, "too few writes to mean anything: {}", acknowledged.len());
-    for number in 1..=3 {
-        assert_all_there(cluster.node(number), "/kv", "quorum", &acknowledged);
-    }
-    cluster.assert_calm();
 }

@@ -33,6 +33,7 @@ pub const CRATES: &[&str] = &[
     "replica",
     "streaming",
     "repair",
+    "upgrade",
     "coordinator",
     "paxos",
     "kv",

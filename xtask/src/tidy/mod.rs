@@ -4,14 +4,15 @@
 //! odd cases: then the rule is mended here, in the open, never by a marker in the code.
 
 mod citations;
+mod formats;
 mod headline;
 mod index;
 mod layers;
 mod links;
 mod metrics;
 mod named;
+mod node_code;
 mod pages;
-mod released;
 mod seals;
 mod sources;
 mod tokens;
@@ -58,7 +59,7 @@ pub fn faults(root: &Path) -> anyhow::Result<Vec<Fault>> {
     }
     check_skipped_tests(&sources, &mut faults);
     pages::check(&sources, &mut faults);
-    released::check(&sources, &mut faults);
+    formats::check(&sources, &mut faults);
     seals::check(&sources, &mut faults);
     headline::check(&sources, &mut faults);
     metrics::check(&sources, &mut faults);

@@ -5,8 +5,8 @@
 
 use super::{
     Fault, Source,
-    released::files_of_node,
-    tokens::{starts_with, take, take_item, tokens_of},
+    node_code::{files_of_node, lines_where},
+    tokens::starts_with,
 };
 
 /// The sources that mean the lowest seal.
@@ -15,11 +15,8 @@ const LOWEST_IS_MEANT: &[&str] = &[
     // Whole files of votes go by the lowest fence.
     "crates/replica/src/schema_commands.rs",
     // These files skip the walk over the tokens if even the lowest seal is high enough.
-    "crates/repair/src/seal/guests.rs",
     "crates/repair/src/seal/age.rs",
     "crates/repair/src/seal/rules.rs",
-    // A round before cluster format 6 covers all tokens.
-    "crates/repair/src/seal/whole.rs",
     // These files show an operator the oldest range.
     "crates/operator/src/seals/mod.rs",
     "crates/operator/src/tombstone.rs",
@@ -39,19 +36,11 @@ pub fn check(sources: &[Source], faults: &mut Vec<Fault>) {
 }
 
 fn lines_at_fault(text: &str) -> Vec<usize> {
-    let (tokens, mut lines) = (tokens_of(text), Vec::new());
-    let mut rest = &tokens[..];
-    while let Some(before) = rest.split_off_first() {
-        if before.text == "#" && take(&mut rest, &["[", "cfg", "(", "test", ")", "]"]) {
-            take_item(&mut rest);
-        }
+    lines_where(text, |before, rest| {
         let is_table = before.text.ends_with("table") || matches!(before.text, "it" | "?");
         let reads = |field| starts_with(rest, &[".", field]) && !starts_with(rest, &[".", field, "("]);
-        if is_table && (reads("seal") || reads("prior_seal") || starts_with(rest, &[".", "purged", "(", ")"])) {
-            lines.push(before.line);
-        }
-    }
-    lines
+        is_table && (reads("seal") || reads("prior_seal") || starts_with(rest, &[".", "purged", "(", ")"]))
+    })
 }
 
 #[cfg(test)]

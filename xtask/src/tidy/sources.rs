@@ -55,10 +55,10 @@ fn outside_actor(name: &str) -> bool {
     !name.starts_with("crates/actor/")
 }
 
-/// Services and front ends, apart from the edge of their released API.
+/// Services and front ends.
 fn wired(name: &str) -> bool {
     let crates = ["feed", "backup", "http", "http-admin", "rpc", "cql"];
-    !name.ends_with("/released.rs") && crates.iter().any(|krate| name.starts_with(&format!("crates/{krate}/src/")))
+    crates.iter().any(|krate| name.starts_with(&format!("crates/{krate}/src/")))
 }
 
 /// Machines, and whatever the house declares free of threads, clocks and actix.

@@ -1,16 +1,8 @@
-//! Rust sources as words and signs, and the paths among them, for rules that single lines cannot decide.
+//! Rust sources as words and signs, for rules that single lines cannot decide.
 
 #[derive(Clone, Copy)]
 pub struct Token<'a> {
     pub text: &'a str,
-    pub line: usize,
-}
-
-/// A path as it is written. A `use` with braces has one for each leaf.
-pub struct WrittenPath<'a> {
-    pub segments: Vec<&'a str>,
-    /// The name after `as`, or else the last segment.
-    pub name: &'a str,
     pub line: usize,
 }
 
@@ -72,25 +64,4 @@ pub fn take_item<'t, 'a>(tokens: &mut &'t [Token<'a>]) -> &'t [Token<'a>] {
         depth <= 0 && matches!(token.text, ";" | "}")
     });
     tokens.split_off(..last.map_or(tokens.len(), |last| last + 1)).unwrap_or_default()
-}
-
-/// Removes at least one token from the front of `tokens`, and returns the paths that begin with it after `segments`.
-pub fn take_paths<'a>(tokens: &mut &[Token<'a>], mut segments: Vec<&'a str>) -> Vec<WrittenPath<'a>> {
-    let Some(&Token { text, line }) = tokens.split_off_first() else { return Vec::new() };
-    if text == "{" && !segments.is_empty() {
-        let mut paths = Vec::new();
-        while !tokens.is_empty() && !take(tokens, &["}"]) {
-            paths.extend(take_paths(tokens, segments.clone()));
-            take(tokens, &[","]);
-        }
-        return paths;
-    }
-    if text != "self" {
-        segments.push(text);
-    }
-    if text.starts_with(is_of_word) && take(tokens, &["::"]) {
-        return take_paths(tokens, segments);
-    }
-    let alias = if take(tokens, &["as"]) { tokens.split_off_first().map(|token| token.text) } else { None };
-    Vec::from_iter(alias.or(segments.last().copied()).map(|name| WrittenPath { segments, name, line }))
 }

@@ -19,7 +19,7 @@ pub(super) struct Pruned {
 impl AccessActor {
     /// The digests of this node's roles before and after forgetting, and the roles after it.
     pub(super) fn would_forget(&mut self) -> Option<(WouldForget, Blob)> {
-        if !self.is_stored || !self.parts.ring.load().forgets_history() {
+        if !self.is_stored {
             return None;
         }
         let (digest, schema) = (self.state.digest, self.parts.schema.load());

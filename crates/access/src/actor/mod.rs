@@ -247,14 +247,6 @@ impl AccessActor {
         change.check(by, &rights)?;
         let mut roles = self.state.roles.clone();
         let (me, now) = (self.parts.peers.me().node, self.parts.clock.wall());
-        if change.new_audit().is_some() && !self.parts.ring.load().forgets_history() {
-            return Err(AccessError::invalid("audits need a newer cluster format; run `kula upgrade finalize` first"));
-        }
-        if let Some(name) = change.part_of_format_7().filter(|_| !self.parts.ring.load().weighs_roles()) {
-            return Err(AccessError::invalid(format!(
-                "{name} needs a newer cluster format; run `kula upgrade finalize` first"
-            )));
-        }
         let is_sha_crypt =
             hash.as_ref().is_some_and(|hash| matches!(hash.function, crate::password::Function::ShaCrypt { .. }));
         if is_sha_crypt && !self.parts.ring.load().reads_sha_crypt() {
@@ -262,8 +254,7 @@ impl AccessActor {
                 "a $6$ hash needs a newer cluster format; run `kula upgrade finalize` first",
             ));
         }
-        let knows_masks = self.parts.ring.load().has_views_and_masks();
-        change.apply(&mut roles, ChangeContext { me, now, schema: &schema, by, hash, knows_masks })?;
+        change.apply(&mut roles, ChangeContext { me, now, schema: &schema, by, hash })?;
         let next = self.stamped(roles);
         let entries = |roles: &Roles| roles.iter().map(|(_, _, role)| role.grants.len()).sum::<usize>();
         let granted =
@@ -293,10 +284,7 @@ impl AccessActor {
 
     /// The state after this node has changed its roles to `roles`.
     fn stamped(&self, mut roles: Roles) -> State {
-        // A peer's stamps can arrive before the ring that allows them.
-        if self.parts.ring.load().forgets_history() || roles.latest.is_some() {
-            roles.stamp_added(&self.state.roles, self.parts.clock.wall());
-        }
+        roles.stamp_added(&self.state.roles, self.parts.clock.wall());
         State::of(roles)
     }
 

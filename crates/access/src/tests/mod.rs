@@ -81,10 +81,7 @@ impl Node {
         let salt = [u8::try_from(self.number).unwrap(); 16];
         let hash = change.new_password().map(|_| PasswordHash { salt, ..PasswordHash::NONE });
         let now = Timestamp::from_micros(self.micros).unwrap();
-        change.apply(
-            &mut self.roles,
-            ChangeContext { me: id(self.number), now, schema: &self.schema, by, hash, knows_masks: true },
-        )
+        change.apply(&mut self.roles, ChangeContext { me: id(self.number), now, schema: &self.schema, by, hash })
     }
 
     /// The code of the refusal, or `ok`.

@@ -40,8 +40,6 @@ pub struct Alternatives {
     /// The start of the backup that is the goal, and the time of its snapshots if that is known.
     replaced: Option<(Timestamp, Option<Timestamp>)>,
     keyspace: Option<Name>,
-    /// Whether the cluster's format has bridges.
-    may_bridge: bool,
     /// The backups that may serve, oldest first.
     bases: BTreeSet<BackupName>,
     damaged: BTreeSet<Place>,
@@ -55,7 +53,6 @@ impl Repository {
         goal: &Goal,
         cluster: Option<ClusterId>,
         table: Option<(&Name, &Name)>,
-        may_bridge: bool,
     ) -> Result<Alternatives, BackupError> {
         let archive = Some(self.salvaged_archive()?.of_cluster(cluster))
             .filter(|it| it.clusters().len() == 1)
@@ -89,18 +86,7 @@ impl Repository {
         bases.retain(|name| ends.iter().any(|end| name.is_before(end.time)));
         let (repository, keyspace, (damaged, left_out)) =
             (self.clone(), table.map(|(keyspace, _)| keyspace.clone()), Default::default());
-        Ok(Alternatives {
-            repository,
-            archive,
-            ends,
-            complete_until,
-            replaced,
-            keyspace,
-            may_bridge,
-            bases,
-            damaged,
-            left_out,
-        })
+        Ok(Alternatives { repository, archive, ends, complete_until, replaced, keyspace, bases, damaged, left_out })
     }
 
     /// Each follower's first mark that has the writes before a time, if it came within a pause.
@@ -157,7 +143,8 @@ impl Alternatives {
     fn is_late(&self, source: &Backup) -> bool {
         self.replaced.zip(source.cut()).is_some_and(|((began, taken), cut)| {
             // The format never falls, so the goal had that of the source's older backup.
-            let earliest_end = source.ring.forgets_history().then(|| began.saturating_add(limits::STAND_IN_LATER_MAX));
+            let earliest_end = (source.ring.format >= limits::STAND_IN_FORMAT)
+                .then(|| began.saturating_add(limits::STAND_IN_LATER_MAX));
             Some(cut.nothing_after) > taken.max(earliest_end)
         })
     }
@@ -221,7 +208,7 @@ impl Alternatives {
             let Some(cut) = cut.filter(|cut| cut.complete_until >= self.complete_until) else { continue };
             let last = archive.chunk_at((cut.volume, cut.chunk))?;
             let bridges = archive.route(&base, has_every_copy, last, cut.nothing_after, &self.damaged);
-            let way = bridges.filter(|it| self.may_bridge || it.is_empty()).map(|bridges| (cut, bridges));
+            let way = bridges.map(|bridges| (cut, bridges));
             ways.entry(archive.part_of(chunk)).or_default().extend(way);
         }
         ways.values_mut()

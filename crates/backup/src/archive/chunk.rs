@@ -43,7 +43,7 @@ pub struct Mark {
     pub bytes: usize,
     /// The number of the mark's catalog in the volume.
     pub catalog: u32,
-    /// The times of the writes alone, if the catalog may be later than they are. From cluster format 6 on.
+    /// The times of the writes alone, if the catalog may be later than they are.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub of_writes: Option<Times>,
 }

@@ -18,7 +18,7 @@ use std::{
 /// The volume and the number of a chunk.
 pub(super) type Place = (VolumeId, u64);
 
-/// A way around a lost chunk, from cluster format 6 on.
+/// A way around a lost chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Bridge {

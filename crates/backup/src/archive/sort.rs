@@ -12,9 +12,7 @@ use kula_disk::{Disk, log::Position};
 use kula_lattice::Mutation;
 use kula_storage::engine::{
     Memtable, Scan, ScanError, Scanned, SpaceRule,
-    sstable::{
-        self, Compression, FORMAT_VERSION, FileId, ScanLimits, Sstable, SstableMeta, SstableWriter, WriteOptions,
-    },
+    sstable::{self, Compression, FileId, ScanLimits, Sstable, SstableMeta, SstableWriter, WriteOptions},
 };
 use kula_types::{Mono, TableId};
 use std::{collections::BTreeMap, ops::Bound, sync::Arc};
@@ -114,7 +112,7 @@ impl Sorter {
         }
         let disk = &*self.sorted.disk;
         let file = FileId((u128::from(disk.salt()?) << 64 | u128::from(disk.salt()?)).to_be_bytes());
-        let options = WriteOptions { format: FORMAT_VERSION, ..WriteOptions::new(table, Compression::Lz4) };
+        let options = WriteOptions::new(table, Compression::Lz4);
         let (mut writer, mut check_at) = (SstableWriter::create(disk, &self.sorted.folder, file, 1, options)?, 0);
         for piece in pieces {
             if writer.data_bytes() >= check_at {

@@ -5,7 +5,7 @@ use super::{
     chunk::{Catalog, put_field},
     late_records::LateRecords,
 };
-use crate::{BackupError, Backups, Node, format::Base64, limits, order::check_format, table::change_schema};
+use crate::{BackupError, Backups, Node, format::Base64, limits, table::change_schema};
 use bytes::Bytes;
 use kula_actor::Gauge;
 use kula_clock::Clock;
@@ -41,7 +41,7 @@ pub(crate) struct BatchHead {
     pub cursor: String,
     pub complete_until: Option<Timestamp>,
     pub nothing_after: Timestamp,
-    /// An earlier second time that holds for the batch's writes, but not for its catalog. From cluster format 6 on.
+    /// An earlier second time that holds for the batch's writes, but not for its catalog.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub logged_until: Option<Timestamp>,
     /// The mark's catalog, unless it is that of the stream's last batch.
@@ -96,11 +96,10 @@ impl Backups {
 
     /// Sets the keyspaces that are archived. Returns whether that was a change, which ends the archive's chain.
     pub async fn set_archive_scope(&self, scope: ArchiveScope) -> Result<bool, BackupError> {
-        let kula_operator::Catalog { ring, schema } = self.node.catalog();
+        let schema = self.node.schema.load();
         if *schema.archive_scope() == scope {
             return Ok(false);
         }
-        check_format(ring.logs_changes())?;
         if let ArchiveScope::Keyspaces(names) = &scope {
             let is_known =
                 |name: &str| schema.keyspace(name).is_some() && !kula_operator::SYSTEM_KEYSPACES.contains(&name);
@@ -184,7 +183,7 @@ impl ArchiveSource {
         let mut catalog = None;
         if !self.sent.as_ref().is_some_and(is_sent) || self.short != short || self.lost_tables != lost_tables {
             let encoded = kula_schema::form::encode(&schema).map_err(|error| unavailable(&error))?;
-            // A restore needs none of the ring's history, and a follower of an earlier release could not read it.
+            // A restore needs none of the ring's history.
             let bare = Ring::new(ring.facts().clone());
             let form = bare.as_ref().unwrap_or(&ring).into();
             self.short.clone_from(&short);

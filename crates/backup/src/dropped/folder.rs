@@ -16,7 +16,7 @@ use kula_placement::form::RingForm;
 use kula_schema::Table;
 use kula_storage::{
     SnapshotId,
-    engine::sstable::{FORMAT_DENSE, FORMAT_VERSION, FileId, TokenSpan},
+    engine::sstable::{FORMAT_VERSION, FileId, TokenSpan},
     snapshot,
 };
 use kula_types::{TableId, Timestamp};
@@ -129,7 +129,7 @@ pub(super) fn part(node: &Node, id: SnapshotId, table: TableId) -> Result<Part, 
     let schema = kula_catalog::load_in(&*node.disk, &id.folder())?;
     let schema = schema.ok_or_else(|| BackupError::failed(format!("the snapshot {id} has no schema")))?;
     let mut part = Part {
-        sstable_format: if node.ring.load().forgets_history() { FORMAT_VERSION } else { FORMAT_DENSE },
+        sstable_format: FORMAT_VERSION,
         ring,
         schema: Base64(kula_schema::form::encode(&schema)?),
         roles: Base64(kula_access::form::encode(&kula_access::Roles::default())),

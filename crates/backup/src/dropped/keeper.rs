@@ -135,7 +135,7 @@ impl Keeper {
             }
         }
         tables.retain(|table| table.allows_auto_snapshot());
-        let Some(first) = tables.first().filter(|_| self.lifetime().is_some() && node.ring.load().has_epochs()) else {
+        let Some(first) = tables.first().filter(|_| self.lifetime().is_some()) else {
             return false;
         };
         let (mut id, mut snapshots) = (folder::id_of(first.id), self.snapshots());

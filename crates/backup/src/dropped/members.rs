@@ -144,7 +144,7 @@ pub(crate) fn with_keyspace(
     for snapshot in snapshots.iter_mut().filter(|snapshot| snapshot.ring.settings(&keyspace).is_none()) {
         let mut facts = snapshot.ring.facts().clone();
         facts.keyspaces.insert(keyspace.clone(), settings.clone());
-        snapshot.ring = snapshot.ring.with_facts(facts).map_err(BackupError::failed)?;
+        snapshot.ring = Ring::new(facts).map_err(BackupError::failed)?;
     }
     Ok(snapshots)
 }

@@ -143,12 +143,12 @@ impl<'a> Applier<'a> {
     fn takes_sstables(&self, table: &Table, bytes: u64) -> bool {
         let has_windows = table.settings().window != Window::NONE && bytes > 0;
         let is_large = bytes >= self.node.piece_rules.sstables_from;
-        self.ring.moves_sstables() && (has_windows || (is_large && !self.is_logged(table)))
+        has_windows || (is_large && !self.is_logged(table))
     }
 
     /// Whether the table has a change feed or an archive now.
     pub fn is_logged(&self, table: &Table) -> bool {
-        logs_changes(&self.ring, &self.node.schema.load(), table.id)
+        logs_changes(&self.node.schema.load(), table.id)
     }
 
     /// An applier for another thread.

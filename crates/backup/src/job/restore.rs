@@ -41,18 +41,9 @@ struct StoredState {
     backup: String,
     task: TaskId,
     is_done: bool,
-    /// Whether some member may not have finished. Before cluster format 6 it is never set, because rounds ask every member.
+    /// Whether some member may not have finished.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     awaits_others: bool,
-}
-
-/// The progress of a restore, as far as this node knows.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Stage {
-    Begun,
-    /// This node has finished, and holds up seal rounds until all have.
-    DoneHere,
-    Done,
 }
 
 /// Fails unless a cluster with this ring can take the backup's data.
@@ -63,7 +54,7 @@ pub(crate) fn check_fit(backup: &Backup, ring: &Ring) -> Result<(), BackupError>
             backup.partitioner()
         )));
     }
-    if backup.latest_ring().format > ring.format {
+    if !ring.takes_data_of(backup.latest_ring()) {
         return Err(BackupError::refused("the backup has a newer cluster format; run `kula upgrade finalize` first"));
     }
     Ok(())
@@ -89,7 +80,7 @@ pub(super) fn run(
     // Members of an earlier release would join the whole roles, so the command line refuses such a restore if it loses a revocation.
     let has_old_access = sources.is_some_and(|it| it.old_access) || !node.ring.load().restores_later_access();
     let later = if has_old_access { Later::default() } else { repository.later(&backup)? };
-    store_state(&*node.disk, job, Stage::Begun)?;
+    store_state(&*node.disk, job, false)?;
     let ring = restore_schema(context, job, &backup)?;
     void_seals(context, &backup.schema)?;
     let owned = kula_streaming::clean_up::owned(node.me, &ring, &backup.schema);
@@ -112,7 +103,7 @@ pub(super) fn run(
     if !waiting.until(context.roles.join(&later.roles(&backup))) {
         return Err(BackupError::failed("the roles of the backup cannot be stored"));
     }
-    store_state(&*node.disk, job, if node.ring.load().forgets_history() { Stage::DoneHere } else { Stage::Done })?;
+    store_state(&*node.disk, job, true)?;
     Ok(done)
 }
 
@@ -147,10 +138,10 @@ fn read_state(disk: &dyn Disk) -> Option<StoredState> {
     serde_json::from_slice(&atomic::read_atomic(disk, FILE, FORMAT).ok()??).ok()
 }
 
-/// Records durably that this node has begun or finished its part of a job.
-pub fn store_state(disk: &dyn Disk, job: &Job, stage: Stage) -> Result<(), BackupError> {
-    let (is_done, awaits_others) = (stage != Stage::Begun, stage == Stage::DoneHere);
-    write_state(disk, &StoredState { backup: job.source(), task: job.task, is_done, awaits_others })
+/// Records durably that this node has begun or finished its part of a job. One that has finished holds up seal rounds
+/// until all have.
+pub fn store_state(disk: &dyn Disk, job: &Job, is_done: bool) -> Result<(), BackupError> {
+    write_state(disk, &StoredState { backup: job.source(), task: job.task, is_done, awaits_others: is_done })
 }
 
 fn write_state(disk: &dyn Disk, state: &StoredState) -> Result<(), BackupError> {

@@ -48,8 +48,7 @@ fn send_part(
         return Ok("sent before the restart".into());
     }
     let mut part = snapshot::take(context, repository, job)?;
-    // Releases before format 4 take no locks, and no prune runs in their stores.
-    let lock = if node.ring.load().has_epochs() { Some(lock(repository, pacer)?) } else { None };
+    let lock = lock(repository, pacer)?;
     let (last, earlier) = repository.latest_part(node.me)?.unzip();
     let bytes = part.sstables.iter().map(|sstable| sstable.meta.bytes()).sum();
     let turn =
@@ -87,15 +86,13 @@ fn send_part(
     if damaged_count > 0 {
         note += &format!("; {damaged_count} damaged on this node and left out: run kula scrub");
     }
-    if part.anchor.is_some() && node.ring.load().forgets_history() {
+    if part.anchor.is_some() {
         // A mark of this span may stand in for the backup, and must have no write from after its end.
         context.wait_until("a mark of the archive", || node.clock.mono() >= earliest_end)?;
     }
     pacer.proceed()?;
-    if node.ring.load().records_restores() {
-        header::mend(&repository.store, &repository.access.key)?;
-    }
-    lock.iter().try_for_each(Lock::check)?;
+    header::mend(&repository.store, &repository.access.key)?;
+    lock.check()?;
     repository.put_document(&job.backup.part(node.me), &part)?;
     if part.lacking.is_empty() {
         newest.record(node, began);

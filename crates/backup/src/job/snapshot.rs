@@ -21,7 +21,7 @@ use kula_storage::{
     SnapshotId,
     engine::{
         Manifest,
-        sstable::{FORMAT_BEFORE_FINALIZE, FORMAT_DENSE, FORMAT_VERSION, TokenSpan},
+        sstable::{FORMAT_VERSION, TokenSpan},
     },
     snapshot,
 };
@@ -52,7 +52,7 @@ pub(super) fn take(context: &Context, repository: &Repository, job: &Job) -> Res
     }
     // The archive is listed first, so no clock has to tell that its chains began before the snapshot.
     let ring = context.node.ring.load();
-    let chains = if ring.logs_changes() { repository.archive()?.chains(ring.cluster) } else { BTreeMap::new() };
+    let chains = repository.archive()?.chains(ring.cluster);
     let keeping = ring.archives_batches().then(|| Keeping::begin(context, job)).transpose()?;
     for _ in 0..limits::SNAPSHOT_ATTEMPTS_MAX {
         context.pacer.proceed()?;
@@ -100,13 +100,7 @@ fn attempt(context: &Context, job: &Job) -> Result<Option<Part>, BackupError> {
     let (guests, me) = (guests(node), job.members.iter().find(|member| member.id == node.me));
     let roles = kula_access::form::load(&*node.disk)?;
     let mut part = Part {
-        sstable_format: if ring.forgets_history() {
-            FORMAT_VERSION
-        } else if ring.has_epochs() {
-            FORMAT_DENSE
-        } else {
-            FORMAT_BEFORE_FINALIZE
-        },
+        sstable_format: FORMAT_VERSION,
         ring: (&*before.ring).into(),
         schema: Base64(kula_schema::form::encode(&schema)?),
         roles: Base64(kula_access::form::encode(&roles)),
@@ -131,7 +125,7 @@ fn attempt(context: &Context, job: &Job) -> Result<Option<Part>, BackupError> {
 fn newest_ring(context: &Context) -> Result<Arc<Ring>, BackupError> {
     let Context { node, waiting, .. } = context;
     let ring = node.ring.load();
-    if ring.transfer.is_some() && ring.forgets_history() {
+    if ring.transfer.is_some() {
         let answers = waiting.until(node.operator.ask_members(&AskVersions, limits::RING_VERSIONS_TIMEOUT));
         let newest = answers.into_values().flatten().map(|versions| versions.ring_version).max();
         context.wait_until("the newest ring", || Some(node.ring.load().version) >= newest)?;

@@ -1,7 +1,7 @@
 //! The URL of a store, and what a process needs to reach it.
 
 use super::{AzureSettings, GoogleSettings, S3Settings};
-use crate::{BackupError, limits};
+use crate::limits;
 use serde::{Deserialize, Serialize};
 use std::{fmt, path::PathBuf};
 
@@ -29,7 +29,7 @@ pub struct Location {
     pub url: StoreUrl,
     /// Needed for an `s3://` URL.
     pub s3: Option<S3Settings>,
-    /// Needed for an `az://` URL. Nodes before cluster format 6 refuse this field and the next, even if they are null.
+    /// Needed for an `az://` URL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub azure: Option<Box<AzureSettings>>,
     /// Needed for a `gs://` URL.
@@ -52,21 +52,6 @@ impl Cloud {
             Cloud::Amazon => "s3",
             Cloud::Azure => "az",
             Cloud::Google => "gs",
-        }
-    }
-}
-
-impl StoreUrl {
-    /// Fails if a member of a cluster in this format may be unable to read an order with this URL.
-    pub fn check_format(&self, format: u64) -> Result<(), BackupError> {
-        match self {
-            StoreUrl::Bucket { cloud: cloud @ (Cloud::Azure | Cloud::Google), .. } if format < 6 => {
-                Err(BackupError::refused(format!(
-                    "{}:// needs cluster format 6; upgrade all nodes and run `kula upgrade finalize` first",
-                    cloud.scheme()
-                )))
-            }
-            StoreUrl::Bucket { .. } | StoreUrl::Folder(_) => Ok(()),
         }
     }
 }

@@ -69,14 +69,9 @@ impl Backups {
         let sources = request.sources.clone();
         let cut = sources.as_ref().and_then(|sources| sources.cut);
         let from = format!("backup {}", crate::order::source_name(&name, cut));
-        let salvages = self.node.ring.load().records_restores();
         let backup = self
             .with_store(store, move |repository| {
-                let mut backup = if salvages {
-                    Backup::salvage_for(repository, &name, &mut |_| false)?
-                } else {
-                    Backup::of_order(repository, &name, None, &mut |_| false)?
-                };
+                let mut backup = Backup::salvage_for(repository, &name, &mut |_| false)?;
                 backup.go_on_to(repository, sources.as_ref()).map(|()| backup)
             })
             .await?;

@@ -22,7 +22,7 @@ pub struct TableRequest {
     /// Whether the source may lack acknowledged writes.
     #[serde(default)]
     pub accept_loss: bool,
-    /// Whether the job only looks for damage in the source, after all checks. From cluster format 5 on.
+    /// Whether the job only looks for damage in the source, after all checks.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub surveys: bool,
     /// The copies that such a job has read, with the damage that it found; None for all copies.
@@ -44,7 +44,7 @@ pub struct TableRestore {
     pub has_gaps: bool,
     #[serde(default)]
     pub gaps: Vec<Gap>,
-    /// The copies that the job reads; None before cluster format 5.
+    /// The copies that the job reads.
     #[serde(default)]
     pub sources: Option<SourceSet>,
     /// The id of the snapshot; None for a backup.

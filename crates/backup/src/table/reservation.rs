@@ -1,4 +1,4 @@
-//! The hold on the members while a table's restore is checked and recorded. From cluster format 5 on.
+//! The hold on the members while a table's restore is checked and recorded.
 //!
 //! Without it two commands could both find a table empty, and the one that loses the race for the job would leave its
 //! records behind. A reservation ends when it is dropped, or after a time if its node dies.

@@ -15,7 +15,7 @@ use crate::{
     job::restore::{check_fit, fitted},
     limits::{self, MEMBER_TIMEOUT},
     masks::{add_masks, raise_audit},
-    order::{States, check_format, source_name, table_members},
+    order::{States, source_name, table_members},
 };
 use kula_access::AccessError;
 use kula_catalog::{Command, RestoreAttempt};
@@ -49,10 +49,6 @@ impl Backups {
         request: &TableRequest,
         record: impl FnOnce() -> Result<(), AccessError>,
     ) -> Result<TableRestore, BackupError> {
-        let ring = self.node.ring.load();
-        check_format(
-            ring.has_epochs() && (ring.records_restores() || !(request.surveys || request.sources.is_some())),
-        )?;
         let states = self.states().await?;
         let found = self.find(request, &Vec::from_iter(states.keys().copied())).await?;
         let node = &self.node;
@@ -78,8 +74,7 @@ impl Backups {
         let nodes = Vec::from_iter(members.iter().map(|member| member.id));
         check_fit(&found.backup, &ring)?;
         let task = self.node.operator.new_task_id()?;
-        let reservation =
-            if ring.records_restores() { Some(Reservation::take(self, task, &nodes).await?) } else { None };
+        let reservation = Reservation::take(self, task, &nodes).await?;
         // A member that has just returned may not know of an earlier attempt.
         self.agree(&nodes).await?;
         let mut target = self.plan_target(&found, name)?;
@@ -97,7 +92,7 @@ impl Backups {
         }
         let gaps = found.backup.gaps_of([&*found.table]);
         check_gaps(&found, &gaps, request)?;
-        let sources = ring.records_restores().then(|| found.backup.source_set());
+        let sources = found.backup.source_set();
         let absent: BTreeSet<NodeId> = ring.nodes.iter().map(|node| node.id).filter(|it| !nodes.contains(it)).collect();
         let (is_created, mut added_masks) = (!target.exists, Vec::new());
         if !request.surveys {
@@ -111,9 +106,9 @@ impl Backups {
             }
             raise_audit(&self.node, &target.schema, &found.table, &later, &target.table).await?;
             record().map_err(|error| BackupError::failed(error.to_string()))?;
-            reservation.iter().try_for_each(Reservation::check)?;
+            reservation.check()?;
             if has_data {
-                self.begin(restore, &found.table, sources.as_ref(), &nodes, &absent).await?;
+                self.begin(restore, &found.table, &sources, &nodes, &absent).await?;
             }
         }
         let holders = Vec::from_iter(found.backup.nodes.iter().map(|snapshot| snapshot.node));
@@ -125,7 +120,7 @@ impl Backups {
             holders: if request.backup.is_some() { Vec::new() } else { holders },
             has_gaps: !gaps.is_empty(),
             gaps,
-            sources,
+            sources: Some(sources),
             absent: absent.into_iter().map(|node| ring.name_of(node)).collect(),
             unread: found.backup.absent(),
             findings: found.backup.findings.iter().map(Finding::from).collect(),
@@ -241,22 +236,17 @@ impl Backups {
         &self,
         restore: TableRestoreId,
         table: &Table,
-        sources: Option<&SourceSet>,
+        sources: &SourceSet,
         members: &[NodeId],
         absent: &BTreeSet<NodeId>,
     ) -> Result<(), BackupError> {
         self.restore_states(restore, true, members).await?;
         // Other data is joined, so any copies will do for a repetition.
-        let recorded = sources.filter(|_| table.has_entries()).map(serde_json::to_string).transpose()?;
-        let Catalog { ring, schema } = self.node.catalog();
-        let with_watermarks = schema.table(restore.target).filter(|_| table.has_entries() && ring.forgets_history());
+        let recorded = table.has_entries().then(|| serde_json::to_string(sources)).transpose()?;
+        let schema = self.node.schema.load();
+        let with_watermarks = schema.table(restore.target).filter(|_| table.has_entries());
         let epoch = with_watermarks.map_or(0, |target| target.highest_seal().epoch().max(table.highest_seal().epoch()));
-        let attempt = sources.map(|_| RestoreAttempt {
-            source: source_of(restore),
-            sources: recorded,
-            absent: absent.clone(),
-            epoch,
-        });
+        let attempt = RestoreAttempt { source: source_of(restore), sources: recorded, absent: absent.clone(), epoch };
         let (source, at) = (Arc::new(table.clone()), self.node.clock.wall());
         change_schema(&self.node, Command::BeginRestore { target: restore.target, source, attempt, at }).await?;
         self.agree(members).await

@@ -112,26 +112,16 @@ fn bad_settings_are_refused_unquoted_and_no_order_chooses_where_an_identitys_tok
 }
 
 #[test]
-fn locations_keep_their_bytes_and_the_new_ones_wait_for_format_6() {
-    for (format, text) in [
-        (0, r#"{"url":"file:///a","s3":null,"timeout_ms":1}"#),
-        (
-            0,
-            r#"{"url":"s3://b/a","s3":{"endpoint":null,"region":"r","access_key":"","secret_key":"","session_token":null},"timeout_ms":1}"#,
-        ),
-        (
-            6,
-            r#"{"url":"az://b/a","s3":null,"azure":{"account":"c","endpoint":null,"login":{"key":"k"}},"timeout_ms":1}"#,
-        ),
-        (
-            6,
-            r#"{"url":"az://b/a","s3":null,"azure":{"account":"c","endpoint":"e","login":{"signature":"s"}},"timeout_ms":1}"#,
-        ),
-        (6, r#"{"url":"gs://b/a","s3":null,"google":{"endpoint":null,"login":"identity"},"timeout_ms":1}"#),
+fn locations_keep_their_bytes() {
+    for text in [
+        r#"{"url":"file:///a","s3":null,"timeout_ms":1}"#,
+        r#"{"url":"s3://b/a","s3":{"endpoint":null,"region":"r","access_key":"","secret_key":"","session_token":null},"timeout_ms":1}"#,
+        r#"{"url":"az://b/a","s3":null,"azure":{"account":"c","endpoint":null,"login":{"key":"k"}},"timeout_ms":1}"#,
+        r#"{"url":"az://b/a","s3":null,"azure":{"account":"c","endpoint":"e","login":{"signature":"s"}},"timeout_ms":1}"#,
+        r#"{"url":"gs://b/a","s3":null,"google":{"endpoint":null,"login":"identity"},"timeout_ms":1}"#,
     ] {
         let location: Location = serde_json::from_str(text).unwrap();
         assert_eq!(serde_json::to_string(&location).unwrap(), text);
-        assert_eq!((0..9).find(|it| location.url.check_format(*it).is_ok()), Some(format));
     }
 }
 

@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     Gap, Job, JobKind,
-    job::restore::{Stage, fitted, has_finished, load_state, store_state},
+    job::restore::{fitted, has_finished, load_state, store_state},
 };
 use kula_placement::{Phase, PhaseStep, StagedChange};
 use kula_storage::engine::{TokenSet, sstable::TokenSpan};
@@ -119,9 +119,9 @@ fn a_partly_restored_cluster_is_not_backed_up() {
 fn a_node_remembers_which_job_of_a_restore_it_has_finished() {
     let job = |task| Job { kind: JobKind::Restore, task: TaskId(task), backup: name(), members: Vec::new(), cut: None };
     let disk = SimDisk::new(1);
-    for (stage, is_done) in [(Stage::Begun, false), (Stage::DoneHere, true), (Stage::Done, true)] {
-        store_state(&disk, &job(1), stage).unwrap();
-        assert_eq!(crate::restoring_tables(&disk).is_some(), stage == Stage::Done);
+    for is_done in [false, true] {
+        store_state(&disk, &job(1), is_done).unwrap();
+        assert_eq!(crate::restoring_tables(&disk), None);
         assert_eq!(load_state(&disk), Some(RestoreState { backup: name().to_string(), is_done }));
         assert_eq!(has_finished(&disk, &job(1)), is_done);
         assert!(!has_finished(&disk, &job(2)));

@@ -80,7 +80,7 @@ fn an_object_is_valid_under_no_other_name() {
 #[test]
 fn damage_on_a_node_does_not_enter_a_backup() {
     for component in [Component::Data, Component::Index, Component::Summary, Component::Statistics] {
-        let disk = SimDisk::new(2);
+        let disk = SimDisk::new(2).keeping_files_apart();
         let meta = write(&disk, 1, &row(1, value(10, 100)));
         let file = component.file_name("", meta.file);
         let (_, bytes) = disk.files().into_iter().find(|(name, _)| *name == file).unwrap();

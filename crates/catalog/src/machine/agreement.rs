@@ -6,10 +6,9 @@
 //! that node reports a digest that this node has had since. No change waits for a node that is down or suspected; such a node pulls the
 //! schema when it is back.
 
-use super::{Changed, Effect, Machine, Notice, OperationId, Origin, PeerMessage, StepContext, check_size};
+use super::{Changed, Effect, Machine, OperationId, PeerMessage, StepContext};
 use crate::{CatalogError, limits};
-use bytes::Bytes;
-use kula_schema::{ChangeError, Schema, SchemaDigest, form};
+use kula_schema::{ChangeError, SchemaDigest};
 use kula_types::{Mono, NodeId};
 use kula_wire::verbs::catalog::SchemaStatus;
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,8 +30,6 @@ pub(super) struct Agreement {
 pub(super) struct Known {
     /// Last status that each member sent.
     pub statuses: BTreeMap<NodeId, SchemaStatus>,
-    /// Nodes whose schema is being pulled; true if it must be pulled again, because it changed since the request.
-    pulling: BTreeMap<NodeId, bool>,
     /// Time at which nodes that lack a change are notified again.
     notify_at: Option<Mono>,
 }
@@ -144,11 +141,9 @@ impl Machine {
         let mine = self.digest;
         let others = context.live.iter().filter(|(_, peer)| peer.digest.is_some_and(|digest| digest != mine));
         for (from, peer) in others {
-            self.pull(context, *from, peer.digest, effects);
+            self.pull(context, *from, peer.digest);
         }
-        if context.ring.forgets_history() {
-            self.pull_from_apart(context, effects);
-        }
+        self.pull_from_apart(context, effects);
     }
 
     pub(super) fn status_received(
@@ -156,7 +151,6 @@ impl Machine {
         context: &StepContext,
         from: NodeId,
         status: SchemaStatus,
-        is_answer: bool,
         effects: &mut Vec<Effect>,
     ) {
         if context.ring.node(from).is_none() {
@@ -167,63 +161,13 @@ impl Machine {
         if status.ring_version > context.ring.decree() {
             effects.push(Effect::PullRing { from });
         }
-        // No pull of a whole schema after an answer to this node's status: the other node pulls this schema itself, and
-        // sends its new status after the join.
-        if context.ring.forgets_history() || (!is_answer && status.digest != self.digest.0) {
-            self.pull(context, from, Some(SchemaDigest(status.digest)), effects);
-        }
+        self.pull(context, from, Some(SchemaDigest(status.digest)));
     }
 
     /// Pulls the schema of a member, which has this digest if that is known.
-    pub(super) fn pull(
-        &mut self,
-        context: &StepContext,
-        from: NodeId,
-        digest: Option<SchemaDigest>,
-        effects: &mut Vec<Effect>,
-    ) {
-        if context.ring.forgets_history() {
-            if context.ring.node(from).is_some() {
-                self.want(from, digest);
-            }
-        } else if let Some(again) = self.known.pulling.get_mut(&from) {
-            *again = true;
-        } else if context.ring.node(from).is_some() && self.known.pulling.len() < limits::PULLS_MAX && !self.fenced {
-            self.known.pulling.insert(from, false);
-            effects.push(Effect::Send { to: from, message: PeerMessage::Pull { digest: self.digest } });
+    pub(super) fn pull(&mut self, context: &StepContext, from: NodeId, digest: Option<SchemaDigest>) {
+        if context.ring.node(from).is_some() {
+            self.want(from, digest);
         }
-    }
-
-    pub(super) fn pulled(
-        &mut self,
-        context: &StepContext,
-        from: NodeId,
-        schema: Option<Bytes>,
-        effects: &mut Vec<Effect>,
-    ) {
-        let again = self.known.pulling.remove(&from).unwrap_or(false);
-        if let Some(bytes) = schema {
-            match self.join_of(context, &bytes) {
-                Ok(None) => (),
-                Ok(Some(schema)) => self.store(Origin::Peer { from, digest: None }, schema),
-                Err(why) => effects.push(Effect::Notice { notice: Notice::NotJoined { from, why } }),
-            }
-        }
-        if again {
-            self.pull(context, from, None, effects);
-        }
-    }
-
-    /// The current schema joined with the encoded one; None if the join adds nothing.
-    fn join_of(&self, context: &StepContext, bytes: &[u8]) -> Result<Option<Schema>, CatalogError> {
-        let joined = self.joined(context.ring, form::decode(bytes)?);
-        if self.fenced || joined == *self.schema {
-            return Ok(None);
-        }
-        check_size(&joined, limits::SCHEMA_BYTES_MAX)?;
-        // The join of two valid schemas may exceed the bounds. Decoding checks them now, because a stored schema that
-        // exceeds them could not be read at the next start.
-        form::decode(&form::encode(&joined)?)?;
-        Ok(Some(joined))
     }
 }

@@ -26,7 +26,7 @@ impl Machine {
 
     pub(super) fn knows_open_era(&self, ring: &Ring) -> bool {
         match self.state {
-            _ if ring.is_none() || !ring.forgets_history() => true,
+            _ if ring.is_none() => true,
             SchemaState::Confirmed => true,
             // No era has closed without the members of the first ring, and a later node has its eras from a member.
             SchemaState::New => ring.version == 1 || self.schema.eras().is_some(),

@@ -65,8 +65,7 @@ impl Machine {
         if AgeingMutant::SchemaKeepsHistory.is_planted() {
             return false;
         }
-        ring.forgets_history()
-            && !self.fenced
+        !self.fenced
             && *now >= self.forgetting.retry_at
             && ring.node(*me).is_some()
             && ring.nodes.iter().all(|member| member.id == *me || live.contains_key(&member.id))

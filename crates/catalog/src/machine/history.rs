@@ -1,4 +1,4 @@
-//! The serving half of a pull from cluster format 6 on: the recent changes of this node's schema, and the pages in which
+//! The serving half of a pull: the recent changes of this node's schema, and the pages in which
 //! a peer gets them.
 
 use crate::limits;

@@ -63,12 +63,10 @@ pub enum Event {
     Tick,
     /// The time of an `Effect::Wake` is over.
     Woken,
-    /// A node sent its status. `is_answer`: it answers this node's status.
-    Status { from: NodeId, status: SchemaStatus, is_answer: bool },
+    /// A node sent its status.
+    Status { from: NodeId, status: SchemaStatus },
     /// A node uses a table that is unknown here, so it has another schema.
     Differs { from: NodeId },
-    /// The answer to a `PeerMessage::Pull`: an encoded schema; None if it is the same or there was no answer.
-    Pulled { from: NodeId, schema: Option<Bytes> },
     /// The answer to a `PeerMessage::PullChanges`; None if there was none.
     PulledChanges { from: NodeId, answer: Option<PulledChanges> },
 }
@@ -136,9 +134,7 @@ pub enum Effect {
 pub enum PeerMessage {
     /// This node's status. Answered by `Event::Status`.
     Status(SchemaStatus),
-    /// Asks for the peer's schema unless it has this digest. Answered by `Event::Pulled`.
-    Pull { digest: SchemaDigest },
-    /// The pull from cluster format 6 on. Answered by `Event::PulledChanges`.
+    /// Asks for the changes of the peer's schema. Answered by `Event::PulledChanges`.
     PullChanges(PullChanges),
 }
 
@@ -209,10 +205,10 @@ struct Storing {
 enum Origin {
     /// The result of the running operation.
     Operation,
-    /// The join with another node's schema, whose digest is known from cluster format 6 on.
+    /// The join with another node's schema, which has this digest.
     Peer {
         from: NodeId,
-        digest: Option<SchemaDigest>,
+        digest: SchemaDigest,
     },
     Forgetting,
     /// The join with a delta that the ring has decided.
@@ -314,11 +310,8 @@ impl Machine {
                 self.notify_again(context, effects);
             }
             Event::Woken => self.notify_again(context, effects),
-            Event::Status { from, status, is_answer } => {
-                self.status_received(context, from, status, is_answer, effects)
-            }
-            Event::Differs { from } => self.pull(context, from, None, effects),
-            Event::Pulled { from, schema } => self.pulled(context, from, schema, effects),
+            Event::Status { from, status } => self.status_received(context, from, status, effects),
+            Event::Differs { from } => self.pull(context, from, None),
             Event::PulledChanges { from, answer } => self.pulled_changes(context, from, answer, effects),
         }
         if self.settling.as_ref().is_some_and(|(_, until)| context.now >= *until)
@@ -359,7 +352,7 @@ impl Machine {
         if !next.settled && self.is_half_made(context, &next.change) {
             self.settling = Some((next, context.now.after(limits::SETTLE)));
             effects.push(Effect::Wake { after: limits::SETTLE });
-            context.live.keys().for_each(|node| self.pull(context, *node, None, effects));
+            context.live.keys().for_each(|node| self.pull(context, *node, None));
             return;
         }
         let Waiting { id, now, change, .. } = next;
@@ -416,7 +409,7 @@ impl Machine {
     /// The actions of a change, and its result.
     fn plan(&self, ring: &Ring, now: Timestamp, change: Command) -> Result<(Vec<Action>, Changed), CatalogError> {
         let (delta, done) = self.judge(&self.schema, ring, now, &change)?;
-        let bytes_max = change.needs_room().then(|| limits::defined_bytes_max(ring));
+        let bytes_max = change.needs_room().then_some(limits::DEFINED_BYTES_MAX);
         let actions = match change {
             Command::CreateKeyspace { name, settings } => {
                 let instead_of = ring.settings(&name).cloned();
@@ -426,7 +419,7 @@ impl Machine {
             Command::AlterKeyspace { name, settings } => {
                 // The guests of a sloppy keyspace are quorum writes, which must not become late ones.
                 let was_sloppy = ring.settings(&name).is_some_and(|it| it.mode == Mode::Sloppy);
-                let awaits = was_sloppy && settings.mode == Mode::Strict && ring.forgets_history();
+                let awaits = was_sloppy && settings.mode == Mode::Strict;
                 let delta = awaits.then(|| self.schema.await_guests(|table| table.keyspace == name));
                 let store = delta.map(|delta| Action::Store { delta, bytes_max: None });
                 store.into_iter().chain([Action::Commit(RingChange::SetKeyspace { name, settings })]).collect()
@@ -444,11 +437,9 @@ impl Machine {
     }
 
     /// The current schema joined with a delta.
-    fn joined(&self, ring: &Ring, delta: Schema) -> Schema {
+    fn joined(&self, delta: Schema) -> Schema {
         let mut next = Schema::clone(&self.schema);
-        if ring.forgets_history() {
-            next.join(Schema::with_eras());
-        }
+        next.join(Schema::with_eras());
         next.join(delta);
         next
     }
@@ -468,7 +459,7 @@ impl Machine {
             Some(Action::StoreName(name, now)) => match self.schema.create_keyspace(name, *now) {
                 Ok((delta, keyspace)) => {
                     operation.done = Changed::Keyspace(keyspace);
-                    Ok(self.joined(context.ring, delta))
+                    Ok(self.joined(delta))
                 }
                 // Another node created the keyspace meanwhile. Its settings are the same, or the ring would have
                 // refused this node's.
@@ -476,7 +467,7 @@ impl Machine {
                 Err(error) => Err(error.into()),
             },
             Some(Action::Store { delta, bytes_max }) => {
-                let next = self.joined(context.ring, delta.clone());
+                let next = self.joined(delta.clone());
                 bytes_max.map_or(Ok(()), |max| check_size(&next, max)).map(|()| next)
             }
             None => return self.agree(context, operation.id, operation.done, effects),
@@ -552,7 +543,7 @@ impl Machine {
         self.follow_eras(context, eras, effects);
         // The node that has made a version tells all others, so a node that only catches up answers those that wait.
         let mut is_new_version = !matches!(origin, Origin::Statements) || self.statements.is_proposer();
-        if let Origin::Peer { from, digest: Some(digest) } = origin {
+        if let Origin::Peer { from, digest } = origin {
             self.pulls.included.insert(from, digest);
             is_new_version = digest != self.digest;
         }

@@ -1,4 +1,4 @@
-//! The asking half of a pull from cluster format 6 on. A node names versions that its schema includes, and gets the
+//! The asking half of a pull. A node names versions that its schema includes, and gets the
 //! changes since one of them. It asks one peer for each version, and none for a version that it includes.
 
 use super::{Effect, Machine, Notice, Origin, PeerMessage, StepContext};
@@ -106,7 +106,7 @@ impl Machine {
             Ok(next) if next == *self.schema => self.pulls.included.extend([(from, theirs)]),
             // The era of a proposed delta must stay open, and no member closes it before this node reports the next one.
             Ok(next) if self.statements.proposal.is_some() && next.era() != self.schema.era() => {}
-            Ok(next) => self.store(Origin::Peer { from, digest: Some(theirs) }, next),
+            Ok(next) => self.store(Origin::Peer { from, digest: theirs }, next),
             Err(why) => effects.push(Effect::Notice { notice: Notice::NotJoined { from, why } }),
         }
     }

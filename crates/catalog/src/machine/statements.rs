@@ -220,7 +220,7 @@ impl Machine {
                 let mut after = next.clone();
                 after.join(delta.clone());
                 if waiting.change.needs_room() {
-                    check_size(&after, limits::defined_bytes_max(ring))?;
+                    check_size(&after, limits::DEFINED_BYTES_MAX)?;
                 }
                 next = after;
                 proposal.bytes += delta.bytes();
@@ -259,7 +259,7 @@ impl Machine {
             if let Some((oldest, _)) = proposal.judged.first() {
                 self.statements.pause_after_win(context.now, oldest.asked, effects);
             }
-            self.store(Origin::Statements, self.joined(context.ring, proposal.delta.clone()));
+            self.store(Origin::Statements, self.joined(proposal.delta.clone()));
             self.statements.proposal = Some(proposal);
             return;
         };

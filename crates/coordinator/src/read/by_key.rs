@@ -29,7 +29,7 @@ pub(crate) fn begin(turn: &mut Turn<'_, '_>, read: KeyRead, times: Times) -> Opt
             Reading::ask(turn, plan, times, purpose)
         }
         ReadForm::Rows(selection, reply) => {
-            let narrowing = read.columns.and_then(|it| Narrowing::of(turn, &plan, it, selection.has_statics));
+            let narrowing = read.columns.and_then(|it| Narrowing::of(&plan, it, selection.has_statics));
             let options = RowsOptions {
                 visible_at: read.isolation.snapshot.as_ref().map_or(turn.view.wall, |it| it.visible_at),
                 read_repair: plan.read_repair,

@@ -110,7 +110,6 @@ fn compares_pages(turn: &Turn<'_, '_>, plan: &Plan, purpose: &Purpose) -> bool {
         |owner: &Owner| plan.helps(owner, plan.need) && Distance::of(turn.view, owner.node) > Distance::OwnRack;
     matches!(purpose, Purpose::Rows { page, .. } if !page.options.is_of_scan)
         && plan.need > 1
-        && turn.view.ring.forgets_history()
         && plan.owners.iter().any(is_far)
 }
 
@@ -227,7 +226,7 @@ impl Reading {
         }
         match (self.stage, self.data_owner()) {
             (Stage::Asking, Some(data_owner)) if self.agree(data_owner) => {
-                if !self.is_all_known_here(turn) {
+                if !self.is_all_known_here() {
                     return self.ask_beyond(turn);
                 }
                 self.note_snapshot(|_| true);
@@ -256,7 +255,7 @@ impl Reading {
                 }
                 Some(self)
             }
-            (Stage::Widened, _) if !self.is_all_known_here(turn) => self.ask_beyond(turn),
+            (Stage::Widened, _) if !self.is_all_known_here() => self.ask_beyond(turn),
             (Stage::Widened, _) => self.reconcile(turn),
             (Stage::Repairing | Stage::Fetching, _) => self.complete(turn),
         }
@@ -278,7 +277,7 @@ impl Reading {
     }
 
     /// Whether the owners' states together have everything that the reader knows.
-    fn is_all_known_here(&self, turn: &Turn<'_, '_>) -> bool {
+    fn is_all_known_here(&self) -> bool {
         let Purpose::Answer { known: Some(known), .. } = &self.purpose else { return true };
         let mut joined = Partition::default();
         for held in self.held.iter().flatten() {
@@ -286,7 +285,7 @@ impl Reading {
                 joined.join(partition.clone());
             }
         }
-        let mut known = known.above(self.complete_below(turn));
+        let mut known = known.above(self.began_under());
         known.lww.take_if(|key| Some(key.ts()) <= self.plan.table.emptied_at());
         // Only the write that a context names tells whether it wins a tie, so every replica within reach is asked for it.
         if self.plan.owners.iter().all(|owner| !owner.is_free() && !owner.is_waiting())
@@ -482,7 +481,7 @@ impl Reading {
         let (key, now) = (self.plan.key.clone(), self.visible_at);
         let mut read = ReplicaRead::new(table, key, slice, wanted, now);
         (read.digests_page, read.slices) = (digests_page, self.purpose.slices().cloned());
-        read.sealed = Some(self.claimed_epoch(turn));
+        read.sealed = Some(self.claimed_epoch());
         read.as_of = self.as_of(turn, owner);
         read.wants_age = matches!(&self.purpose, Purpose::Rows { page, .. } if page.options.wants_last_write);
         read.of_guests = self.plan.owners[owner].stands_for.is_some();
@@ -789,10 +788,6 @@ impl Request for Reading {
 
     fn replied(mut self: Box<Self>, turn: &mut Turn<'_, '_>, tag: Tag, answer: ReplicaAnswer) -> Option<Pending> {
         let answer = match answer {
-            // A node of an earlier version keeps no records.
-            ReplicaAnswer::Refused(ReplicaError::UnknownTable { table: idempotency::TABLE }) => {
-                ReplicaAnswer::Served(Response::Data(Partition::default()))
-            }
             ReplicaAnswer::Refused(ReplicaError::Overloaded(full))
                 if large_read::is_refusal(&full) && self.may_wait(turn) =>
             {

@@ -16,13 +16,10 @@ use kula_placement::ReadRepair;
 use kula_types::Timestamp;
 
 impl Narrowing {
-    /// The narrowing that all members understand; None if the rows are read whole.
-    pub(crate) fn of(turn: &Turn<'_, '_>, plan: &Plan, mut columns: Columns, has_statics: bool) -> Option<Narrowing> {
-        if !turn.view.ring.reads_parts() && !columns.are_whole_columns() {
-            columns = Columns::above(columns.ids().to_vec(), columns.whole_bytes_max());
-        }
+    /// The narrowing of a read; None if the rows are read whole.
+    pub(crate) fn of(plan: &Plan, columns: Columns, has_statics: bool) -> Option<Narrowing> {
         // The rows of counters and other entries are folded after a read, so they stay whole.
-        (turn.view.ring.narrows_reads() && !plan.table.has_entries()).then_some(Narrowing { columns, has_statics })
+        (!plan.table.has_entries()).then_some(Narrowing { columns, has_statics })
     }
 }
 
@@ -39,7 +36,6 @@ impl Reading {
         if let Purpose::Rows { page, .. } = &mut self.purpose
             && let Some(Narrowing { columns, .. }) = &mut page.narrowing
             && columns.named().since.is_none()
-            && turn.view.ring.reads_parts()
         {
             *columns = columns.since(Some(oldest.saturating_sub(limits::REPAIRED_BEFORE)));
             return self.again(turn);

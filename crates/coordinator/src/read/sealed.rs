@@ -13,27 +13,17 @@ use crate::{
 use kula_types::Horizon;
 
 impl Reading {
-    /// The key's latest seal from before any owner was asked.
-    fn began_under(&self) -> Option<Horizon> {
+    /// The key's latest seal from before any owner was asked. Below it, no answer lacks anything.
+    pub(super) fn began_under(&self) -> Option<Horizon> {
         self.seal.sealed.max(self.plan.told_seal)
     }
 
-    /// Whether replicas answer a stale read with their seal. One such answer proves it, whatever this node's ring says.
-    fn is_told(&self, turn: &Turn<'_, '_>) -> bool {
-        turn.view.ring.forgets_history() || self.plan.told_seal.is_some()
-    }
-
     /// The value of `ReplicaRead::sealed`.
-    pub(super) fn claimed_epoch(&self, turn: &Turn<'_, '_>) -> u32 {
+    pub(super) fn claimed_epoch(&self) -> u32 {
         if SealMutant::ReadIsNotTold.is_planted() {
             return u32::MAX;
         }
-        self.began_under().filter(|_| self.is_told(turn)).map_or(0, |sealed| sealed.epoch)
-    }
-
-    /// The seal below which every answer lacks nothing. Before cluster format 6 a round waits for all earlier reads.
-    pub(super) fn complete_below(&self, turn: &Turn<'_, '_>) -> Option<Horizon> {
-        if self.is_told(turn) { self.began_under() } else { turn.seal(&self.plan).sealed }
+        self.began_under().map_or(0, |sealed| sealed.epoch)
     }
 
     /// Drops all answers, and begins again under the seal that an owner has told.

@@ -120,7 +120,7 @@ mod tests {
         machine::{Effect, Event},
         messages::KeyWrite,
     };
-    use kula_placement::{Ring, RingFacts};
+
     use kula_replica::ReplicaOp;
     use kula_types::Consistency;
 
@@ -137,9 +137,8 @@ mod tests {
 
     #[test]
     fn a_guest_that_could_become_a_late_write_is_made_only_when_no_owner_may_answer() {
-        let guests = |table, format, is_suspected| {
+        let guests = |table, is_suspected| {
             let ring = fixture::ring(1, 5, 2, Default::default());
-            let ring = Ring::new(RingFacts { format, ..ring.facts().clone() }).unwrap();
             // The owners of this partition are n2 and n3.
             let key = (0..99).map(|it| it.to_string()).find(|it| ring.partition(ring.token(&fixture::key(it))) == 1);
             let mut coordinator = Coordinator::new(1, 1, 0, ring);
@@ -153,10 +152,8 @@ mod tests {
             [first, coordinator.wake()].map(marks)
         };
         for is_suspected in [true, false] {
-            assert_eq!(guests("lww", 6, is_suspected), [vec![], vec![true]]);
-            assert_eq!(guests("lww", 5, is_suspected), [vec![false], vec![]]);
-            assert_eq!(guests("default", 6, is_suspected), [vec![false], vec![]]);
-            assert_eq!(guests("default", 7, is_suspected), [vec![], vec![true]]);
+            assert_eq!(guests("lww", is_suspected), [vec![], vec![true]]);
+            assert_eq!(guests("default", is_suspected), [vec![], vec![true]]);
         }
     }
 }

@@ -160,10 +160,7 @@ impl Replication {
     fn send(&mut self, turn: &mut Turn<'_, '_>, owner: usize, terms: Terms) {
         let (mutation, to) = (self.outgoing.mutation.clone(), &self.plan.owners[owner]);
         let op = match (to.stands_for, terms) {
-            (Some(away), _) if mark::applies(turn.view.ring, turn.view.schema, &self.plan.table) => {
-                ReplicaOp::KeepGuest { owner: away, mutation: mark::with(&mutation) }
-            }
-            (Some(away), _) => ReplicaOp::KeepGuest { owner: away, mutation },
+            (Some(away), _) => ReplicaOp::KeepGuest { owner: away, mutation: mark::with(&mutation) },
             (None, Terms::State(version)) => ReplicaOp::Apply { mutation, origin: Origin::Repair(version) },
             (None, Terms::Final | Terms::Unhinted | Terms::UnlessOutranked(_) | Terms::UnlessTried(_)) => {
                 let began = terms.allow_objection().then_some(self.times.submitted);

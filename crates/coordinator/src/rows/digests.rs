@@ -50,7 +50,6 @@ fn read(rows: [u8; 2], change: impl Fn(&mut RingFacts)) -> [usize; 3] {
 #[test]
 fn only_digests_of_equal_pages_cross_racks() {
     assert_eq!(read([4, 4], |_| {}), [0, 3, 4]);
-    assert_eq!(read([4, 4], |facts| facts.format = 5), [2, 0, 4]);
     assert_eq!(read([4, 4], |facts| facts.nodes.iter_mut().for_each(|node| node.rack = "one".into())), [3, 0, 4]);
 }
 

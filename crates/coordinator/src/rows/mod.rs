@@ -129,7 +129,7 @@ impl RowsReading {
     /// Asks for the next page, or answers if there is none.
     fn ask(mut self, turn: &mut Turn<'_, '_>, plan: Plan) -> Option<Pending> {
         // Fallbacks can serve a single row, but no page of several.
-        let are_together = turn.view.ring.reads_parts() && !plan.has_fallbacks();
+        let are_together = !plan.has_fallbacks();
         let (slices, (slice, limit)) = match are_together.then(|| self.gathered.next_together()).flatten() {
             Some((slices, limit)) => (Some(slices.clone()), (slices.hull(), limit)),
             None => match self.gathered.next(plan.table.has_one_row()) {

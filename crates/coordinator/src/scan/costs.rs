@@ -51,6 +51,7 @@ impl Shape {
             (0..self.datacentres).map(|dc| Datacentre { name: format!("dc{dc}"), owners: owners(dc) }).collect();
         let phases = [Phase::Old, Phase::Both { since: 1 }, Phase::New].into_iter().cycle();
         facts.transfer = self.moves.then(|| Transfer {
+            replacements: Default::default(),
             begun: 1,
             is_abort: false,
             is_paused: false,

@@ -149,7 +149,7 @@ impl Scanning {
     pub fn begin_search(turn: &mut Turn<'_, '_>, search: IndexSearch, times: Times) -> Option<Pending> {
         let IndexSearch { table, mut query, after, through, count_max, consistency, deadline: _, cancellation, reply } =
             search;
-        query.now = turn.view.ring.forgets_history().then_some(turn.view.wall);
+        query.now = Some(turn.view.wall);
         let listing = Listing::Candidates(Candidates::new(reply, query, count_max));
         let mut scanning = Scanning::new(listing, (table, after, through), consistency, times, turn.view);
         scanning.cancellation = cancellation;
@@ -270,7 +270,7 @@ impl Scanning {
             Err(error) => return self.fail(turn, error),
         }
         self.cover.avoid(|node| node != turn.view.me && turn.speeds.stalls(turn.view.now, node));
-        if let Some(table) = turn.view.schema.table(self.table.id).filter(|_| turn.view.ring.forgets_history()) {
+        if let Some(table) = turn.view.schema.table(self.table.id) {
             self.note_seals(table.sealed_digest());
         }
         self.ready.clear();
@@ -383,7 +383,7 @@ impl Scanning {
                 let id = DecoratedKey::new(plan.token, plan.key.clone());
                 // A scan that repairs promises equal owners, in all columns.
                 let columns = rows.columns.clone().filter(|_| !self.repairs);
-                let narrowing = columns.and_then(|columns| Narrowing::of(turn, &plan, columns, rows.has_statics));
+                let narrowing = columns.and_then(|columns| Narrowing::of(&plan, columns, rows.has_statics));
                 let options = RowsOptions {
                     visible_at,
                     read_repair,

@@ -20,7 +20,7 @@ use kula_types::{ClusteringKey, Dot, Horizon, LwwCollapse};
 
 impl Client {
     pub(super) fn write_to_bucket(self, turn: &mut Turn<'_, '_>, plan: Plan, intent: Intent) -> Option<Pending> {
-        let sealed = turn.seal(&plan).agreed().filter(|_| turn.view.ring.has_epochs());
+        let sealed = turn.seal(&plan).agreed();
         let is_long = |context: &Context| sealed.is_some_and(|sealed| is_long(context, sealed));
         // A long context can wait, so it adds no read while a replica is away. Nor does a round cover the key then.
         let may_shorten = !plan.has_fallbacks() && plan.alive() == plan.tally(|_| true);

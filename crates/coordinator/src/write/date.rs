@@ -65,7 +65,7 @@ pub(super) fn mint(turn: &mut Turn<'_, '_>, plan: &Plan, fixed: Option<u32>) -> 
     let epoch = match fixed.unwrap_or_else(|| turn.seal(plan).epoch()) {
         epoch if plan.table.kind == TableKind::Causal => epoch,
         // Rows of epoch 0 are judged by their timestamps.
-        epoch if ring.has_epochs() && plan.table.takes_timestamps() => epoch.max(1),
+        epoch if plan.table.takes_timestamps() => epoch.max(1),
         _ => 0,
     };
     turn.minter.mint(&plan.table, epoch, plan.token, ring.partition(plan.token), ring.partitions)
@@ -108,7 +108,7 @@ pub(super) fn of_client(
     };
     // Without epochs no round or truncate would ever pass a timestamp that is far ahead.
     if let Change::Rows(changes) = change
-        && !(view.ring.has_epochs() && table.takes_timestamps())
+        && !table.takes_timestamps()
     {
         super::rows::check_dates(changes, given, view.wall)?;
     }

@@ -64,7 +64,7 @@ pub fn put_type(out: &mut BytesMut, ty: &Type, version: Version) {
             put_string(out, user.keyspace.as_str());
             put_string(out, user.name.as_str());
             put_count(out, user.fields.len());
-            for Field { name, ty } in &user.fields {
+            for Field { name, ty, .. } in &user.fields {
                 put_string(out, name.as_str());
                 put_type(out, ty, version);
             }
@@ -97,7 +97,7 @@ fn read_within(reader: &mut Reader, depth: usize) -> Result<Type, BodyError> {
             let name = read_name(reader, "name of a type")?;
             let fields = reader.list("fields of a type", |reader| {
                 let name: Identifier = read_name(reader, "name of a field")?;
-                Ok(Field { name, ty: part(reader)? })
+                Ok(Field::new(name, part(reader)?))
             })?;
             allowed(Type::user(UserType { keyspace, name, fields }))
         }

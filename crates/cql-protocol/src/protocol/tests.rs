@@ -169,7 +169,7 @@ fn requests(version: Version) -> impl Strategy<Value = Request> {
 fn types() -> impl Strategy<Value = Type> {
     prop::sample::select(Native::ALL.to_vec()).prop_map(Type::from).prop_recursive(4, 12, 3, |inner| {
         let part = inner.prop_map(Type::freeze).prop_filter("a counter stands alone", |part| !part.is_counter());
-        let field = ("[a-zA-Z]{1,5}", part.clone()).prop_map(|(name, ty)| Field { name: name.parse().unwrap(), ty });
+        let field = ("[a-zA-Z]{1,5}", part.clone()).prop_map(|(name, ty)| Field::new(name.parse().unwrap(), ty));
         let user = |fields| UserType { keyspace: "shop".parse().unwrap(), name: "Item 1".parse().unwrap(), fields };
         prop_oneof![
             part.clone().prop_map(|element| Type::list(element).unwrap()),

@@ -63,7 +63,7 @@ fn put_class(ty: &Type, is_within_frozen: bool, out: &mut String) {
             *out += user.keyspace.as_str();
             out.push(',');
             put_hexadecimal(user.name.as_str(), out);
-            for Field { name, ty } in &user.fields {
+            for Field { name, ty, .. } in &user.fields {
                 out.push(',');
                 put_hexadecimal(name.as_str(), out);
                 out.push(':');
@@ -138,7 +138,7 @@ fn read_class(rest: &mut &str, depth: usize) -> Option<Type> {
             while skip(rest, ',').is_some() {
                 let name = read_hexadecimal(read_word(rest))?.parse().ok()?;
                 skip(rest, ':')?;
-                fields.push(Field { name, ty: part(rest)? });
+                fields.push(Field::new(name, part(rest)?));
             }
             Type::user(UserType { keyspace, name, fields }).ok()?
         }

@@ -9,7 +9,5 @@ mod slots;
 mod tests;
 
 pub use kula_coordinator::batch_record::{Record, RecordError, RecordedWrite};
-pub use run::{
-    BatchError, Cluster, Durability, Fixed, carry_out, carry_out_again, clear_leftover, horizon_over, is_old, record_in,
-};
+pub use run::{BatchError, Cluster, Durability, Fixed, carry_out, carry_out_again, clear_leftover, is_old, record_in};
 pub use slots::{Leftover, Slot, Slots};

@@ -16,7 +16,7 @@ use kula_fault::{Mutant, planted};
 use kula_lattice::{CellId, Partition};
 use kula_schema::Table;
 use kula_types::{
-    ClusteringKey, Horizon, PartitionKey, Seal, TableId, Timestamp,
+    ClusteringKey, PartitionKey, TableId, Timestamp,
     limits::{DEADLINE_MS_MAX, VALUE_BYTES_MAX},
 };
 use std::{
@@ -39,13 +39,8 @@ pub fn is_old(record: &Record, now: Timestamp) -> bool {
 pub trait Cluster {
     type Error;
 
-    /// The epoch that a write of this key would get now; None before rows have epochs (`Ring::has_epochs`).
-    fn epoch_at(&self, table: &Table, key: &PartitionKey) -> Option<u32>;
-
-    /// Whether finders of an earlier release may run, which discard the records that a fence has passed.
-    fn has_discards(&self) -> bool {
-        false
-    }
+    /// The epoch that a write of this key would get now.
+    fn epoch_at(&self, table: &Table, key: &PartitionKey) -> u32;
 
     /// Whether the table was dropped or truncated, and its snapshots take the batches that the log has.
     fn has_ended(&self, _: &Table) -> bool {
@@ -169,18 +164,11 @@ pub async fn carry_out_again<C: Cluster>(
     let mut writes: Vec<PartitionWrite> = record.writes.into_iter().filter_map(write).collect();
     // A record that came back after the purge of its slot would be replayed, so its own epoch is fixed too.
     let log_epoch = cluster.epoch_at(log, slot);
-    let is_fenced = match log_epoch {
-        Some(_) => {
-            writes.iter().filter_map(|it| it.table.highest_seal().fenced).any(|fenced| record.date <= fenced.date)
+    if planted(Mutant::BatchDiscarded) {
+        let is_fenced = |it: &PartitionWrite| it.table.highest_seal().fenced.is_some_and(|it| record.date <= it.date);
+        if writes.iter().any(is_fenced) {
+            writes.clear();
         }
-        None => horizon_over(&writes, |seal| seal.fenced).is_some(),
-    };
-    // Rounds before format 6 wait for every record, so none of these changes was sent, and none must be.
-    if is_fenced && cluster.has_discards() {
-        writes.clear();
-    }
-    if planted(Mutant::BatchDiscarded) && is_fenced {
-        writes.clear();
     }
     if planted(Mutant::BatchReplayedInPart) {
         writes.truncate(1);
@@ -190,7 +178,7 @@ pub async fn carry_out_again<C: Cluster>(
     if !batch.is_in_log().await.map_err(BatchError::Log)? {
         return Ok(false);
     }
-    batch.write(&stored, Durability::Quorum, log_epoch).await.map_err(BatchError::Log)?;
+    batch.write(&stored, Durability::Quorum, Some(log_epoch)).await.map_err(BatchError::Log)?;
     batch.write_changes(epochs, Durability::Quorum).await.map_err(BatchError::Late)?;
     batch.clear().await.map_err(BatchError::Late)?;
     Ok(true)
@@ -208,7 +196,7 @@ struct Batch<'a, C> {
 }
 
 impl<C: Cluster> Batch<'_, C> {
-    fn epochs(&self) -> Vec<Option<u32>> {
+    fn epochs(&self) -> Vec<u32> {
         self.writes.iter().map(|write| self.cluster.epoch_at(&write.table, &write.key)).collect()
     }
 
@@ -231,7 +219,7 @@ impl<C: Cluster> Batch<'_, C> {
     }
 
     /// `epochs` must be from before the record was stored or read. A change that a round has overtaken gets a later one.
-    async fn write_changes(&self, mut epochs: Vec<Option<u32>>, durability: Durability) -> Result<(), C::Error> {
+    async fn write_changes(&self, mut epochs: Vec<u32>, durability: Durability) -> Result<(), C::Error> {
         let mut outcome = self.write_each(0..self.writes.len(), &epochs, durability).await;
         for _ in 1..BATCH_ATTEMPTS_MAX {
             let Err((left, _)) = &outcome else { break };
@@ -250,7 +238,7 @@ impl<C: Cluster> Batch<'_, C> {
     async fn write_each(
         &self,
         positions: impl ExactSizeIterator<Item = usize>,
-        epochs: &[Option<u32>],
+        epochs: &[u32],
         durability: Durability,
     ) -> Result<(), (Vec<usize>, C::Error)> {
         let failures_max = if durability == Durability::OfRequest { BATCH_FAILURES_MAX } else { usize::MAX };
@@ -259,7 +247,7 @@ impl<C: Cluster> Batch<'_, C> {
         let next = || (failed.borrow().len() < failures_max).then(|| left.borrow_mut().next())?;
         let lane = async |_| {
             while let Some(at) = next() {
-                if let Err(error) = self.write(&self.writes[at], durability, epochs[at]).await {
+                if let Err(error) = self.write(&self.writes[at], durability, Some(epochs[at])).await {
                     failed.borrow_mut().push(at);
                     first_error.get_or_init(|| error);
                 }
@@ -273,14 +261,6 @@ impl<C: Cluster> Batch<'_, C> {
     async fn clear(&self) -> Result<(), C::Error> {
         self.write(&clear(self.log, self.slot, self.date), Durability::Quorum, None).await
     }
-}
-
-/// The date of a horizon of the tables' seals that some change is not above.
-pub fn horizon_over(writes: &[PartitionWrite], phase: impl Fn(&Seal) -> Option<Horizon>) -> Option<Timestamp> {
-    writes.iter().find_map(|write| {
-        let date = phase(&write.table.highest_seal())?.date;
-        write.changes.iter().filter_map(|change| change.timestamp).any(|own| own <= date).then_some(date)
-    })
 }
 
 /// The record in a partition of the log; none if the slot is free.

@@ -51,8 +51,6 @@ struct Memory {
     writes: Cell<u64>,
     /// The epoch of all keys, below which writes are fenced.
     epoch: Cell<u32>,
-    lacks_epochs: bool,
-    has_discards: bool,
     /// Number of requests after which the process pauses for as long as `outlive` takes.
     pauses_after: Cell<Option<usize>>,
 }
@@ -60,12 +58,8 @@ struct Memory {
 impl Cluster for Memory {
     type Error = ();
 
-    fn epoch_at(&self, _: &Table, _: &PartitionKey) -> Option<u32> {
-        (!self.lacks_epochs).then(|| self.epoch.get())
-    }
-
-    fn has_discards(&self) -> bool {
-        self.has_discards
+    fn epoch_at(&self, _: &Table, _: &PartitionKey) -> u32 {
+        self.epoch.get()
     }
 
     async fn read_slot(&self, log: &Arc<Table>, slot: &PartitionKey) -> Result<Option<Timestamp>, ()> {
@@ -393,14 +387,8 @@ fn a_record_clears_the_earlier_ones_of_its_slot() {
 }
 
 #[test]
-fn a_record_that_shows_up_below_a_fence_is_carried_out_from_format_6_on() {
+fn a_record_that_shows_up_below_a_fence_is_carried_out() {
     assert_eq!(marks_after_a_fence(Memory::default()), [[1]; 3]);
-    for lacks_epochs in [false, true] {
-        assert_eq!(
-            marks_after_a_fence(Memory { lacks_epochs, has_discards: true, ..Memory::default() }),
-            [[0usize; 0]; 3]
-        );
-    }
 }
 
 fn marks_after_a_fence(memory: Memory) -> Vec<Vec<usize>> {

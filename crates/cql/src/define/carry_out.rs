@@ -11,7 +11,7 @@ use crate::{
 use kula_access::{Permission, Resource};
 use kula_access_log::Use;
 use kula_catalog::Command;
-use kula_operator::{Absent, Code, Operator, OperatorError, RemovalError};
+use kula_operator::{Absent, Code, Operator, OperatorError};
 use kula_schema::TypeChange;
 
 /// The failure of a statement. `text` does not yet end with the error code.
@@ -80,8 +80,7 @@ impl Plan {
                     warnings.extend(warning);
                     Ok(())
                 }
-                Err(RemovalError::Other(error)) => Err(error),
-                Err(RemovalError::Absent(absent)) => break Err(absent.into()),
+                Err(error) => Err(error),
             };
             // The loser of a race may stand for another command now, such as an `ADD IF NOT EXISTS` of fewer columns.
             let after = operator.catalog();
@@ -362,15 +361,6 @@ fn count(nodes: usize) -> u32 {
     u32::try_from(nodes).unwrap_or(u32::MAX)
 }
 
-/// Drivers send the statement to their next node, which may be of the majority.
-impl From<Absent> for Failure {
-    fn from(absent: Absent) -> Failure {
-        let (required, alive) = (count(absent.need), count(absent.reached));
-        let kind = ErrorKind::Unavailable { consistency: Consistency::Quorum, required, alive };
-        Failure { kind, text: format!("{absent}; {}", absent.next()), code: absent.code() }
-    }
-}
-
 impl From<OperatorError> for Failure {
     fn from(error: OperatorError) -> Failure {
         let kind = match &error {
@@ -385,6 +375,7 @@ impl From<OperatorError> for Failure {
             }
             OperatorError::WaitingForRing { .. } => ErrorKind::Bootstrapping,
             &OperatorError::NoRingMajority { need, answered, may_have_changed: false }
+            | &OperatorError::Absent(Absent { need, reached: answered, .. })
             | &OperatorError::NoSchemaMajority { need, answered } => ErrorKind::Unavailable {
                 consistency: Consistency::Quorum,
                 required: count(need),
@@ -412,6 +403,7 @@ impl From<OperatorError> for Failure {
                 format!("{why}; {next}")
             }
             OperatorError::NoSchemaMajority { .. } => format!("{error}; {}", OperatorError::WITHOUT_MAJORITY),
+            OperatorError::Absent(absent) => format!("{absent}; {}", absent.next()),
             OperatorError::TimedOut => format!("{error}; whether the statement takes effect is unknown"),
             _ => error.to_string(),
         };

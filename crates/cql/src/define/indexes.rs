@@ -10,7 +10,6 @@ use crate::{
     scope::Scope,
     syntax::{self, CreateIndex, OptionValue},
 };
-use kula_placement::Ring;
 use kula_schema::{IndexDefinition, IndexPart, SAI_OPTIONS, SEARCH_MODE, Schema, TableChange};
 use kula_types::Name;
 use kula_values::{Identifier, Type};
@@ -117,7 +116,7 @@ pub(super) fn table_of(scope: Scope, keyspace: &str, index: &str) -> Option<Name
 impl Plan {
     pub(super) fn create_index(
         &self,
-        (schema, ring): (&Schema, &Ring),
+        schema: &Schema,
         table: &Name,
         new: &NewIndex,
     ) -> Result<Option<Resolved>, Reason> {
@@ -134,9 +133,7 @@ impl Plan {
         let mut definition =
             IndexDefinition { column, part: new.part(ty), class: new.class.clone(), options: new.options.clone() };
         let as_written = definition.clone();
-        if ring.has_search_modes() {
-            definition.set_default_search_mode(ty);
-        }
+        definition.set_default_search_mode(ty);
         if let Some((other, _)) = found.indexes().find(|(_, other)| [&as_written, &definition].contains(other)) {
             return self.unless_conditional(impossible(format!("index {other} is the same")));
         }

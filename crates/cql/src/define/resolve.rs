@@ -3,9 +3,7 @@
 use super::{Action, Alteration, Catalog, Declared, NewTable, Plan, compact, impossible};
 use crate::refusal::Reason;
 use kula_catalog::Command;
-use kula_schema::{
-    ChangeError, ColumnKind, NewColumn, NewColumns, Schema, Table, TableChange, TableDefinition, TableKind,
-};
+use kula_schema::{ColumnKind, NewColumn, NewColumns, Schema, Table, TableChange, TableDefinition, TableKind};
 use kula_types::{Name, Timestamp};
 use kula_values::{Field, Identifier, Native, Type, TypeError};
 
@@ -63,7 +61,7 @@ impl Plan {
                 Ok(Some(Resolved { command: Command::AlterKeyspace { name: keyspace, settings }, warnings }))
             }
             Action::DropKeyspace => Ok(Some(Command::DropKeyspace { name: keyspace }.into())),
-            Action::CreateTable(name, table) => self.create_table(catalog, name, table),
+            Action::CreateTable(name, table) => self.create_table(schema, name, table),
             Action::AlterTable(name, alteration) => {
                 self.alter_table(schema, name, |table| self.table_change(schema, table, alteration))
             }
@@ -79,7 +77,7 @@ impl Plan {
             Action::CreateType(name, fields) => self.create_type(schema, name, fields),
             Action::AlterType(name, alteration) => self.alter_type(catalog, name, alteration),
             Action::DropType(name) => self.drop_type(schema, name),
-            Action::CreateIndex(table, index) => self.create_index((schema, ring), table, index),
+            Action::CreateIndex(table, index) => self.create_index(schema, table, index),
             Action::DropIndex(name, table) => self.drop_index(schema, name, table.as_ref()),
             Action::CreateView(new) => self.create_view(catalog, new),
             Action::AlterView(name, table, options) => self.change_view(schema, (name, table.as_ref()), Some(options)),
@@ -113,12 +111,7 @@ impl Plan {
         }
     }
 
-    fn create_table(
-        &self,
-        Catalog { schema, ring }: &Catalog,
-        name: &Name,
-        table: &NewTable,
-    ) -> Result<Option<Resolved>, Reason> {
+    fn create_table(&self, schema: &Schema, name: &Name, table: &NewTable) -> Result<Option<Resolved>, Reason> {
         let is_view = || self.is_conditional && schema.views_of(self.keyspace.as_str()).contains_key(name);
         if schema.resolve(self.keyspace.as_str(), name.as_str()).is_ok() || is_view() {
             return self.unless_conditional(self.exists(name.as_str()));
@@ -138,10 +131,6 @@ impl Plan {
         }
         if table.is_compact {
             compact::check_columns(&columns)?;
-            // A node of an earlier release would write the markers that keep rows without values.
-            if !ring.weighs_roles() {
-                return Err(impossible(ChangeError::FeatureNotFinalized { feature: "tables with COMPACT STORAGE" }));
-            }
         }
         let (keyspace, name, options) =
             (self.keyspace.clone(), name.clone(), table.options.clone().with_default_grace());
@@ -224,7 +213,7 @@ impl Plan {
         if self.is_conditional && schema.user_type(self.keyspace.as_str(), name.as_str()).is_some() {
             return Ok(None);
         }
-        let field = |field| self.column(schema, field).map(|NewColumn { name, ty }| Field { name, ty });
+        let field = |field| self.column(schema, field).map(|NewColumn { name, ty }| Field::new(name, ty));
         let fields = fields.iter().map(field).collect::<Result<Vec<_>, _>>()?;
         schema.create_type(&self.keyspace, name, fields.clone(), ANY_TIME).map_err(impossible)?;
         Ok(Some(Command::CreateType { keyspace: self.keyspace.clone(), name: name.clone(), fields }.into()))

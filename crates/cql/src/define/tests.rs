@@ -32,7 +32,6 @@ impl Model {
     /// Three nodes after these statements. The keyspace in use is `shop`.
     pub fn after(statements: &[&str]) -> Model {
         let mut model = Model { cluster: cluster((1..=3).map(|number| node(number, 1)).collect(), 4), micros: 0 };
-        model.cluster.ring = Ring::new(RingFacts { format: 5, ..model.cluster.ring.facts().clone() }).unwrap();
         for text in statements {
             let plan = planned(text).unwrap_or_else(|refusal| panic!("{text}: {refusal}"));
             model.run(&plan).unwrap_or_else(|failure| panic!("{text}: {}", failure.text));

@@ -50,7 +50,7 @@ impl Plan {
         let change = match alteration {
             Alteration::Add { if_not_exists: true, field } if has(&field.name) => return Ok(None),
             Alteration::Add { field, .. } => {
-                let field = self.column(schema, field).map(|NewColumn { name, ty }| Field { name, ty })?;
+                let field = self.column(schema, field).map(|NewColumn { name, ty }| Field::new(name, ty))?;
                 let claim = schema.claim_field(&self.keyspace, name, field.clone()).map_err(impossible)?;
                 if ring.orders_schema_changes() {
                     let (keyspace, name) = (self.keyspace.clone(), name.clone());

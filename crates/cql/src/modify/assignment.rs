@@ -193,19 +193,19 @@ impl Assignment {
         }
         let first = out.len();
         self.evaluate(context, list, out)?;
-        if let Some(hidden) = self.hidden_column(context) {
+        if let Some(hidden) = self.hidden_column() {
             out.extend(scales::of_deletes(hidden, &out[first..]));
         }
         Ok(())
     }
 
     /// The column for the scales of this set or map, if it has one.
-    fn hidden_column(&self, context: Context) -> Option<ColumnId> {
-        kula_schema::scales::of_collection(self.column, &self.ty).filter(|_| context.moment.keeps_scales)
+    fn hidden_column(&self) -> Option<ColumnId> {
+        kula_schema::scales::of_collection(self.column, &self.ty)
     }
 
-    fn put_scales(&self, value: &[u8], context: Context, out: &mut Vec<CellChange>) -> Result<(), ValueError> {
-        let Some(hidden) = self.hidden_column(context) else { return Ok(()) };
+    fn put_scales(&self, value: &[u8], out: &mut Vec<CellChange>) -> Result<(), ValueError> {
+        let Some(hidden) = self.hidden_column() else { return Ok(()) };
         scales::of_keys(hidden, &self.ty, value).map(|cells| out.extend(cells))
     }
 
@@ -220,7 +220,7 @@ impl Assignment {
                     Datum::Null => None,
                     Datum::Value(value) => Some(value),
                 };
-                if let (At::Key(key), Some(hidden), Some(_)) = (at, self.hidden_column(context), &value)
+                if let (At::Key(key), Some(hidden), Some(_)) = (at, self.hidden_column(), &value)
                     && let Datum::Value(written) = key.evaluate(context)?
                 {
                     out.push(self.cell(key_path(&key.ty, &written).map_err(refused)?, value));
@@ -273,7 +273,7 @@ impl Assignment {
                 let mut added = elements(&self.ty, &value, || context.moment.timeuuid()).map_err(refused)?;
                 place_behind(&mut added, list, context.moment);
                 self.put(added, out);
-                self.put_scales(&value, context, out).map_err(refused)
+                self.put_scales(&value, out).map_err(refused)
             }
             (Operation::Prepend(_), Some(value)) => {
                 let mut falling = elements(&self.ty, &value, || context.moment.mirrored_timeuuid()).map_err(refused)?;
@@ -306,7 +306,7 @@ impl Assignment {
             Some(value) => {
                 out.push(CellChange::ReplaceElements { column });
                 self.put(elements(&self.ty, &value, || context.moment.replacing_timeuuid())?, out);
-                self.put_scales(&value, context, out)?;
+                self.put_scales(&value, out)?;
             }
         }
         Ok(())

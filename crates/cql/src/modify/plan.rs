@@ -329,7 +329,7 @@ impl Step {
         mut push: impl FnMut(RowAction),
     ) -> Result<(), Refusal> {
         let is_insert = matches!(self.action, Action::Insert(_));
-        let (rows, mut scales): (Few<_>, Vec<_>) = match self.table.has_scaled_key && context.moment.keeps_scales {
+        let (rows, mut scales): (Few<_>, Vec<_>) = match self.table.has_scaled_key {
             true if self.keys.extent(&self.table) == Extent::Rows => {
                 let cell = |written: &[&[u8]]| of_clustering(&self.table.clustering, written, is_insert, ttl);
                 self.keys.rows_with(&self.table, context, cell)?.into_iter().unzip()

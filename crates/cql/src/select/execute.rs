@@ -119,7 +119,7 @@ impl Plan {
             }
             reader.forget_tombstones();
         };
-        Ok(page.finish(next, execution.rows.is_too_wide.get() && reader.has_format_6())?)
+        Ok(page.finish(next, execution.rows.is_too_wide.get())?)
     }
 }
 

@@ -179,9 +179,6 @@ impl<'a, R: Reader> Search<'a, '_, R> {
         filters: &[(&TableIndex, Sought)],
         tokens: &RangeInclusive<Token>,
     ) -> Result<Option<Vec<(RowSet, Token)>>, SelectError<R::Error>> {
-        if !self.of.rows.reader.has_format_6() {
-            return Ok(None);
-        }
         let lists = filters.iter().map(|(of, sought)| async move {
             let search = RowSearch::of_tokens(IndexQuery::new(of.index.id, sought.clone()), tokens, FINGERPRINTS_MAX);
             let mut list = RowList::new(FINGERPRINTS_MAX);
@@ -211,7 +208,7 @@ impl<'a, R: Reader> Search<'a, '_, R> {
             // No row that the ranking leaves out scores better than this.
             let threshold = ranked.get(depth - 1).map(|(score, ..)| *score);
             ranked.retain(|(.., place)| self.only.is_none_or(|only| place.key() == Some(only)));
-            if self.of.rows.reader.has_format_6() && depth > *depths.start() {
+            if depth > *depths.start() {
                 self.of.keep_named(self.lookups, tokens, &mut ranked).await?;
             }
             let mut rest = &ranked[..];

@@ -16,7 +16,7 @@ pub struct Position {
     pub rows_of_partition: u32,
     /// In a statement that reads backwards, the bound within a partition is an upper one.
     pub next: ScanPosition,
-    /// Whether a page has given up sorting a partition for a view, so that later ones do not try. Needs cluster format 6.
+    /// Whether a page has given up sorting a partition for a view, so that later ones do not try.
     pub is_too_wide: bool,
 }
 

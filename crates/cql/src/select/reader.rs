@@ -123,11 +123,6 @@ pub trait Reader {
         false
     }
 
-    /// Whether all nodes know `Sought::Fingerprints`, `IndexQuery::among` and `Position::is_too_wide`.
-    fn has_format_6(&self) -> bool {
-        false
-    }
-
     /// The candidates of an index; None if the table has no such index any more.
     fn search_rows(
         &self,

@@ -13,12 +13,11 @@ use crate::{
     modify::PartitionWrite,
     moment::Moment,
     protocol::{ErrorKind, ErrorMessage, QueryResult, WriteKind},
-    refusal::{Reason, Refusal},
     select::{Reader, RowScan},
 };
 use kula_coordinator::{RowAction, RowChange, ScanPosition, limits::ROWS_ANSWER_BYTES_MAX};
 use kula_operator::codes;
-use kula_schema::{BATCH_LOG_KEYSPACE, ChangeError, Schema};
+use kula_schema::{BATCH_LOG_KEYSPACE, Schema};
 use kula_types::Token;
 
 pub struct ClusterArbiter<'a> {
@@ -28,10 +27,6 @@ pub struct ClusterArbiter<'a> {
 
 impl Arbiter for ClusterArbiter<'_> {
     async fn agree(&self, key: Vec<u8>, value: Vec<u8>) -> Result<Vec<u8>, ErrorMessage> {
-        if !self.cluster.coordinators().ring().peek().has_epochs() {
-            let problem = ChangeError::FeatureNotFinalized { feature: "changes of user types" }.to_string();
-            return Err(failure::of_refusal(&Refusal::from(Reason::Definition { problem }), ""));
-        }
         let shared = &self.cluster.connection.shared;
         let table = stored::type_fields(shared).await?;
         let text = format!("INSERT INTO {}.{} (key, value) VALUES (?, ?) IF NOT EXISTS", table.keyspace, table.name);

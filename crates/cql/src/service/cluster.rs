@@ -142,11 +142,6 @@ impl<'a> Cluster<'a> {
         self.connection.shared.parts.guardrails.peek().of_tombstones(count)
     }
 
-    /// Whether changes are taken whatever their timestamps.
-    pub(super) fn has_epochs(&self) -> bool {
-        self.coordinators().ring().peek().has_epochs()
-    }
-
     /// The driver's timestamp, unless the table ignores it.
     pub fn date_for(&self, table: &Table) -> Option<Timestamp> {
         self.date.filter(|_| table.takes_timestamps() && !table.options.ignores_request_timestamps())
@@ -322,15 +317,10 @@ impl<'a> Cluster<'a> {
 impl batch_log::Cluster for Cluster<'_> {
     type Error = Failure;
 
-    fn epoch_at(&self, table: &Table, key: &PartitionKey) -> Option<u32> {
+    fn epoch_at(&self, table: &Table, key: &PartitionKey) -> u32 {
         let (ring, schema) = (self.coordinators().ring().peek(), self.coordinators().schema().peek());
         let table = schema.current(table.id).map_or(table, |table| table);
-        ring.has_epochs().then(|| table.seal_at(ring.token(key)).epoch())
-    }
-
-    /// A node may learn of format 6 by its ring or by its schema first.
-    fn has_discards(&self) -> bool {
-        !self.coordinators().ring().peek().forgets_history() && self.coordinators().schema().peek().eras().is_none()
+        table.seal_at(ring.token(key)).epoch()
     }
 
     fn has_ended(&self, table: &Table) -> bool {
@@ -530,10 +520,6 @@ impl Reader for Cluster<'_> {
 
     fn lacks_index(&self, error: &ErrorMessage) -> bool {
         matches!(error.kind, crate::protocol::ErrorKind::ReadFailure { .. }) && self.too_many_tombstones().is_none()
-    }
-
-    fn has_format_6(&self) -> bool {
-        self.coordinators().ring().peek().forgets_history()
     }
 
     /// Waits for an index that is nearly built, as long as a read may take.

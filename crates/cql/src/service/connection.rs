@@ -50,7 +50,7 @@ pub struct Connection {
     pub(super) refusal_pause: RefusalPause,
     /// `columns_changed` of statements, as of their last PREPARE on this connection.
     reprepared: RefCell<Map<StatementId, u64>>,
-    /// Ids that the client was told to prepare again. It expects each of them back, whichever format made it.
+    /// Ids that the client was told to prepare again. It expects each of them back.
     missed: RefCell<MissedIds>,
     /// Numbers of `Shared::randoms` that no request has used yet.
     randoms: RefCell<SmallVec<[u128; 4]>>,
@@ -217,10 +217,6 @@ impl Connection {
     /// As `MissedIds::note_missed`.
     pub fn note_missed(&self, id: StatementId) -> bool {
         self.missed.borrow_mut().note_missed(id, self.shared.parts.coordinators.clock().mono())
-    }
-
-    pub fn has_missed(&self, id: &StatementId) -> bool {
-        self.missed.borrow().contains(id)
     }
 
     /// Whether the columns of a statement have changed since this connection last prepared it.

@@ -108,8 +108,7 @@ impl Failure {
         }
         let kind = match self {
             Failure::Coordinator(CoordinatorError::BelowSeal { .. } | CoordinatorError::ClockAhead { .. }) => {
-                let remedy =
-                    "; this limit ends with `kula upgrade finalize`, and that of a truncate with the next one after it";
+                let remedy = "; the limit of an old truncate ends with the next one";
                 return self.message(ErrorKind::Invalid, remedy);
             }
             Failure::Coordinator(CoordinatorError::DiskFull { .. } | CoordinatorError::NoHigherTimestamp) => {
@@ -155,7 +154,6 @@ impl Failure {
             | E::BelowSeal { .. }
             | E::NoHigherTimestamp
             | E::IdempotencyKeyNotKept { .. }
-            | E::NotFinalized
             | E::ReadAtAny => ErrorKind::Invalid,
             E::SiblingCap { .. }
             | E::Damaged { .. }

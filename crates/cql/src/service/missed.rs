@@ -22,10 +22,6 @@ struct Misses {
 }
 
 impl MissedIds {
-    pub fn contains(&self, id: &StatementId) -> bool {
-        self.ids.contains_key(id)
-    }
-
     pub fn note_prepared(&mut self, id: &StatementId, now: Mono) {
         self.prepares += 1;
         if let Some(misses) = self.ids.get_mut(id) {

@@ -37,7 +37,7 @@ impl Query<'_> {
     pub fn seal(&self, position: &[u8], ring: &Ring) -> Bytes {
         let key = ring.context_key();
         let is_hidden = matches!(&self.statement.plan, Plan::Select(plan) if plan.table.has_masked_key());
-        let shown = if self.table.is_some() && ring.has_epochs() { OF_TABLE } else { OF_QUERY };
+        let shown = if self.table.is_some() { OF_TABLE } else { OF_QUERY };
         let mut state = vec![if is_hidden { HIDDEN } else { shown }];
         state.put_u32(key.id);
         state.put_slice(position);
@@ -75,11 +75,8 @@ impl Query<'_> {
     fn mac(&self, secret: &[u8; 32], sealed: &[u8]) -> [u8; MAC_BYTES] {
         // A key of its own, so that no context of HTTP is ever a paging state.
         let mut hasher = blake3::Hasher::new_keyed(&blake3::derive_key("kula paging state 1", secret));
-        let (statement, bound) = if sealed.first() != Some(&OF_QUERY) {
-            ([0; 16], &[][..])
-        } else {
-            (self.statement.id_by_columns(), self.bound)
-        };
+        let (statement, bound) =
+            if sealed.first() != Some(&OF_QUERY) { ([0; 16], &[][..]) } else { (self.statement.id(), self.bound) };
         hasher.update(&statement).update(&self.table.map_or([0; 16], |table| table.0));
         for datum in bound {
             match datum {
@@ -149,12 +146,10 @@ mod tests {
         ];
         assert!(others.iter().all(|other| other.open(&state, ring).is_err()));
 
-        // A stored table's state opens for its other queries, once every node knows that form.
-        let ring_of = |format| Ring::new(kula_placement::RingFacts { format, ..ring.facts().clone() }).unwrap();
+        // A stored table's state opens for its other queries.
         let [own, other] = [1, 2].map(|id| Query { table: Some(TableId([id; 16])), ..query });
         let changed = Query { statement: &types, bound: &b, ..own };
-        let (before, after) = (own.seal(b"position", &ring_of(3)), own.seal(b"position", &ring_of(4)));
-        assert!(own.open(&before, &ring_of(4)).is_ok() && changed.open(&before, &ring_of(4)).is_err());
+        let after = own.seal(b"position", ring);
         assert!(
             changed.open(&after, ring).is_ok()
                 && other.open(&after, ring).is_err()

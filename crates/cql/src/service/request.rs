@@ -303,7 +303,7 @@ impl Request {
             // Prepared statements stay in memory and are shared by all clients, and this one may hold a password.
             return Err(refused(Reason::rule("a change of roles", "cannot be prepared; send it as a query")));
         }
-        let prepared = self.shared().prepare(statement.known_as(|id| self.connection.has_missed(id)));
+        let prepared = self.shared().prepare(statement);
         self.connection.note_prepared(prepared.statement.id(), &prepared);
         Ok(QueryResult::Prepared(prepared.statement.prepared(self.version)))
     }
@@ -594,8 +594,7 @@ impl Request {
             meter.record_tombstones(table.id, timing::shown(statement), tombstones.highest.get() as u64, now);
         }
         let next = page.next.as_deref();
-        let with_progress = next.zip(running).filter(|_| cluster.coordinators().ring().peek().forgets_history());
-        let with_progress = with_progress.map(|(next, it)| self.shared().progress(&it.execution()).before(next));
+        let with_progress = next.zip(running).map(|(next, it)| self.shared().progress(&it.execution()).before(next));
         Ok(self.finish(page.rows, &query, with_progress.as_deref().or(next)))
     }
 
@@ -752,7 +751,7 @@ impl Request {
 
     fn moment(&self) -> Moment {
         let coordinators = &self.shared().parts.coordinators;
-        Moment::within(&coordinators.ring().peek(), coordinators.clock().wall(), self.connection.random())
+        Moment::new(coordinators.clock().wall(), self.connection.random(), coordinators.ring().peek().partitioner)
     }
 }
 

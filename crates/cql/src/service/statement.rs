@@ -18,14 +18,14 @@ use crate::{
 use bytes::{Bytes, BytesMut};
 use bytestring::ByteString;
 use kula_schema::{Audit, Schema};
-use kula_values::{Field, Type};
+use kula_values::Type;
 use std::sync::{Arc, LazyLock, OnceLock};
 
 /// Identifies a prepared statement on all nodes, for ever: a hash of its text, and of the keyspace in use if the meaning
 /// of the text depends on it. Drivers give a statement up if its id changes. The types of the markers are hashed too: once a
 /// column has returned with another type, a driver must give up the statement for which it encodes values of the old one.
-/// `ALTER TYPE` keeps such values valid, and so it keeps the id. So does a table that is created again after it, once the
-/// cluster has format 6: a user type is then hashed as `CREATE TYPE` made it, and not as its column first knew it.
+/// `ALTER TYPE` keeps such values valid, and so it keeps the id. So does a table that is created again after it,
+/// because a user type is hashed as `CREATE TYPE` made it, and not as its column first knew it.
 pub type StatementId = [u8; 16];
 
 pub struct Statement {
@@ -44,7 +44,7 @@ pub struct Statement {
     pub audited: OnceLock<Box<str>>,
     /// The warning of each execution, if the statement calls a function that Cassandra 5 has removed.
     pub warning: Option<&'static str>,
-    /// The id of format 6, where it may differ from `id_by_columns`.
+    /// The id, if a marker has a user type. It then needs the schema.
     id_by_types: Option<StatementId>,
 }
 
@@ -85,7 +85,7 @@ impl Statement {
         let mut statement =
             Statement { text, keyspace, plan, generation, highest_audit, shown, audited, warning, id_by_types: None };
         let has_user_type = |ty: &Type| !matches!(ty, Type::Native(_)) && !ty.user_types().is_empty();
-        if statement.markers().iter().any(|marker| has_user_type(&marker.ty)) && names.schema.eras().is_some() {
+        if statement.markers().iter().any(|marker| has_user_type(&marker.ty)) {
             statement.id_by_types = Some(statement.hash(|ty| as_created(ty, &names.schema)));
         }
         Ok(statement)
@@ -94,21 +94,11 @@ impl Statement {
     /// The statement with a plan for a later schema. None if its markers have other types there.
     pub fn planned_again(&self, names: &Names) -> Result<Option<Statement>, ErrorMessage> {
         let statement = Statement::new(self.text.clone(), self.keyspace.as_ref(), names)?;
-        Ok(Some(statement.known_as(|id| *id == self.id())).filter(|statement| statement.id() == self.id()))
-    }
-
-    /// The statement under its id of before format 6, if a driver knows it by that one.
-    pub fn known_as(self, is_known: impl FnOnce(&StatementId) -> bool) -> Statement {
-        Statement { id_by_types: self.id_by_types.filter(|_| !is_known(&self.id_by_columns())), ..self }
+        Ok(Some(statement).filter(|statement| statement.id() == self.id()))
     }
 
     pub fn id(&self) -> StatementId {
-        self.id_by_types.unwrap_or_else(|| self.id_by_columns())
-    }
-
-    /// The id that is the same in every format.
-    pub fn id_by_columns(&self) -> StatementId {
-        self.hash(Type::as_declared)
+        self.id_by_types.unwrap_or_else(|| self.hash(Type::as_declared))
     }
 
     fn hash(&self, declared: impl Fn(&Type) -> Type) -> StatementId {
@@ -209,7 +199,7 @@ fn as_created(ty: &Type, schema: &Schema) -> Type {
     ty.map_user_types(&mut |user| {
         let created =
             schema.user_type(user.keyspace.as_str(), user.name.as_str()).map_or(user, |own| own).as_declared();
-        let fields = created.fields.iter().map(|field| Field { ty: as_created(&field.ty, schema), ..field.clone() });
+        let fields = created.fields.iter().map(|field| field.with_type(as_created(&field.ty, schema)));
         created.with_fields(fields.collect())
     })
 }
@@ -296,13 +286,6 @@ mod tests {
         assert!(
             statement().planned_again(&names(&[&before[..], &["DROP TABLE t", create]].concat())).unwrap().is_some()
         );
-
-        // A driver that has prepared it under an earlier format gets the id of that format again.
-        let again =
-            || Statement::new(text.clone(), None, &names(&[&before[..], &["DROP TABLE t", create]].concat())).unwrap();
-        let earlier = again().id_by_columns();
-        assert_ne!(again().id(), earlier);
-        assert_eq!(again().known_as(|id| *id == earlier).id(), earlier);
     }
 
     /// An int and a float have the same length, so only the id keeps the bytes of one from being read as the other.

@@ -143,7 +143,7 @@ async fn finish(cluster: Cluster<'_>, log: &Arc<Table>, slot: &PartitionKey, rec
     let ring = cluster.coordinators().ring().load();
     let (date, changed) = (record.date, Vec::from_iter(record.writes.iter().map(|it| (it.table, ring.token(&it.key)))));
     let outcome = batch_log::carry_out_again(&cluster, log, (slot, record), table, now).await;
-    if matches!(outcome, Ok(true) | Err(BatchError::Late(_))) && !batch_log::Cluster::has_discards(&cluster) {
+    if matches!(outcome, Ok(true) | Err(BatchError::Late(_))) {
         warn_if_late(cluster, date, &changed);
     }
     match outcome {

@@ -184,11 +184,7 @@ async fn several_partitions(
     kind: WriteKind,
 ) -> Result<(), ErrorMessage> {
     // A change that a coordinator would refuse must not leave the others written, or stay in the log for ever.
-    let wall = cluster.coordinators().clock().wall();
-    let check = |write: &PartitionWrite| match cluster.has_epochs() {
-        true => kula_coordinator::check_sizes(&write.key, &write.changes),
-        false => kula_coordinator::check_rows(&write.key, &write.changes, cluster.date_for(&write.table), wall),
-    };
+    let check = |write: &PartitionWrite| kula_coordinator::check_sizes(&write.key, &write.changes);
     writes.iter().try_for_each(check).map_err(|error| Failure::from(error).of_write(cluster.consistency, kind))?;
     if kind == WriteKind::Batch {
         return logged(cluster, writes).await;
@@ -237,12 +233,6 @@ async fn logged(cluster: Cluster<'_>, mut writes: Vec<PartitionWrite>) -> Result
     for PartitionWrite { table, changes, .. } in &mut writes {
         let date = cluster.date_for(table).unwrap_or(slot.date());
         changes.iter_mut().for_each(|change| change.timestamp = change.timestamp.or(Some(date)));
-    }
-    // A round waits only for the batches that began before it was opened.
-    if let Some(date) = batch_log::horizon_over(&writes, |seal| seal.opened).filter(|_| !cluster.has_epochs()) {
-        shared.slots.give_back(slot);
-        let refused = Failure::Coordinator(CoordinatorError::BelowSeal { date });
-        return Err(refused.of_write(cluster.consistency, WriteKind::Batch));
     }
     let earlier = slot.leftover();
     let outcome = batch_log::carry_out(&cluster, &log, slot, writes).await;

@@ -372,7 +372,7 @@ mod tests {
         let keyspaces = [("shop".parse().unwrap(), KeyspaceSettings::default())].into();
         cluster.ring = Ring::new(RingFacts { keyspaces, ..cluster.ring.facts().clone() }).unwrap();
         cluster.schema = cluster.schema.create_keyspace(&name, now).unwrap().0;
-        let fields = vec![Field { name: "Street".parse().unwrap(), ty: Type::TEXT }];
+        let fields = vec![Field::new("Street".parse().unwrap(), Type::TEXT)];
         let (change, address) = cluster.schema.create_type(&name, &"address".parse().unwrap(), fields, now).unwrap();
         cluster.schema.join(change);
         let column = |name: &str, ty| NewColumn { name: name.parse().unwrap(), ty };

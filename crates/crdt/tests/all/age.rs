@@ -40,16 +40,15 @@ fn each_of_many_counters_that_are_written_in_turn_has_one_interval_without_a_sea
 }
 
 #[test]
-fn a_counter_with_an_old_reset_loses_its_history_once_the_upgrade_is_finalized() {
+fn a_counter_with_an_old_reset_loses_its_history() {
     let (replicas, addition) = (Replicas::new(TableKind::Counter, 1), json!({"add": 1}));
     replicas.node(None).change(json!({"add": 1_000}), None);
     replicas.node(None).change(Value::Null, None);
     for epoch in 1..60 {
         let node = after_round(&replicas, epoch);
-        node.is_finalized.set(epoch >= 30);
         add_and_fold(&node, &addition, 10);
         let cell = first_cell(&replicas);
-        assert_eq!((cell.live.len(), cell.seen.len()), (2, if epoch < 30 { epoch as usize + 2 } else { 3 }));
+        assert_eq!((cell.live.len(), cell.seen.len()), (2, 3));
         assert_eq!(node.get().value, json!(10 * epoch));
     }
 }

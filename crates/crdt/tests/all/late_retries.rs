@@ -42,7 +42,7 @@ fn pass(node: &Node, steps: &[Step]) {
         node.replicas.heal();
         match *step {
             Open(epoch) => {
-                node.prior_seal.set(seal.sealed.map(|sealed| sealed.epoch).filter(|_| node.is_finalized.get()));
+                node.prior_seal.set(seal.sealed.map(|sealed| sealed.epoch));
                 node.seal.set(Seal { opened: Some(Horizon { epoch, date: Timestamp::MIN }), ..seal });
             }
             GiveUp => node.seal.set(Seal { given_up: Some(Timestamp::MIN), ..seal }),
@@ -53,10 +53,9 @@ fn pass(node: &Node, steps: &[Step]) {
 }
 
 /// Checks the answer and the sum, both if the first try was stored and if it was lost.
-fn check(steps: &[Step], is_answered: bool, is_finalized: bool, reads_fallbacks: bool) {
+fn check(steps: &[Step], is_answered: bool, reads_fallbacks: bool) {
     for is_stored in [false, true] {
         let node = after_first_try(is_stored);
-        node.is_finalized.set(is_finalized);
         pass(&node, steps);
         let before = node.replicas.all.borrow().clone();
         node.reads_fallbacks.set(reads_fallbacks);
@@ -74,27 +73,20 @@ fn check(steps: &[Step], is_answered: bool, is_finalized: bool, reads_fallbacks:
 #[test]
 fn a_retry_counts_once_across_the_first_round_of_a_new_table() {
     for steps in [&[Open(1)][..], &[Open(900)], &[Open(900), Sealed]] {
-        check(steps, true, true, false);
+        check(steps, true, false);
     }
 }
 
 #[test]
 fn a_retry_counts_once_until_two_rounds_are_sealed_however_many_fail() {
     let steps = [Open(1), Open(2), Open(3), Sealed, Open(4), Open(5), Sealed];
-    (0..=steps.len()).for_each(|taken| check(&steps[..taken], taken < steps.len(), true, false));
-}
-
-#[test]
-fn a_retry_counts_once_after_any_rounds_before_the_upgrade_is_finalized() {
-    for reads_fallbacks in [false, true] {
-        check(&[Open(7), Sealed, Open(8), Sealed, Open(9), Sealed], true, false, reads_fallbacks);
-    }
+    (0..=steps.len()).for_each(|taken| check(&steps[..taken], taken < steps.len(), false));
 }
 
 #[test]
 fn a_retry_that_fallbacks_answer_counts_once_while_it_may_name_its_first_try() {
     let steps = [Open(7), Open(8), Sealed, Open(9), Sealed];
-    (0..=steps.len()).for_each(|taken| check(&steps[..taken], taken <= 3, true, true));
+    (0..=steps.len()).for_each(|taken| check(&steps[..taken], taken <= 3, true));
 }
 
 #[test]

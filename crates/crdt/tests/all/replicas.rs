@@ -42,7 +42,6 @@ pub struct Node {
     pub feels_cut_off: Cell<bool>,
     pub seal: Cell<Seal>,
     pub prior_seal: Cell<Option<u32>>,
-    pub is_finalized: Cell<bool>,
     /// Whether fallbacks, which hold no rows, answer the node's reads.
     pub reads_fallbacks: Cell<bool>,
 }
@@ -72,7 +71,6 @@ impl Replicas {
             feels_cut_off: Cell::new(false),
             seal: Cell::default(),
             prior_seal: Cell::default(),
-            is_finalized: Cell::new(true),
             reads_fallbacks: Cell::new(false),
         }
     }
@@ -198,14 +196,6 @@ impl Cluster for Node {
 
     fn token(&self, _: &PartitionKey) -> Token {
         Token(0)
-    }
-
-    fn has_epochs(&self) -> bool {
-        true
-    }
-
-    fn forgets_history(&self) -> bool {
-        self.is_finalized.get()
     }
 
     fn current(&self, table: &Arc<Table>) -> Arc<Table> {

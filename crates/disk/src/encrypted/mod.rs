@@ -127,6 +127,10 @@ impl Disk for EncryptedDisk {
         self.below.run_all(tasks);
     }
 
+    fn joins_small_files(&self) -> bool {
+        self.below.joins_small_files()
+    }
+
     fn master_key_id(&self) -> Option<KeyId> {
         Some(self.master)
     }

@@ -76,6 +76,13 @@ impl SimDisk {
         self
     }
 
+    /// Turns `Disk::joins_small_files` off, also after a crash.
+    #[must_use]
+    pub fn keeping_files_apart(self) -> SimDisk {
+        self.state().keeps_files_apart = true;
+        self
+    }
+
     fn with(state: State) -> SimDisk {
         SimDisk { state: Arc::new(Mutex::new(state)), device: Arc::default() }
     }
@@ -276,6 +283,10 @@ fn directory_entry(state: &State, name: &str, call: &Call<'_>) -> Result<(Inode,
 }
 
 impl Disk for SimDisk {
+    fn joins_small_files(&self) -> bool {
+        !self.state().keeps_files_apart
+    }
+
     fn create(&self, name: &str) -> Result<Box<dyn File>, DiskError> {
         check_name(name)?;
         let (mut state, call) = self.enter(Operation::Create, name)?;

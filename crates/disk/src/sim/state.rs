@@ -60,6 +60,7 @@ pub(super) struct State {
     pub seed: u64,
     salts_drawn: u64,
     pub allows_rewrites: bool,
+    pub keeps_files_apart: bool,
 }
 
 struct Recording {
@@ -123,6 +124,7 @@ impl State {
             space_used,
             space_max: None,
             allows_rewrites: false,
+            keeps_files_apart: false,
             open_files_max: None,
             recording,
             seed,
@@ -432,7 +434,7 @@ impl State {
             survive(&mut tree, index, change);
         }
         let state = State::new(tree, self.seed, self.salts_drawn, self.recording.is_some());
-        State { allows_rewrites: self.allows_rewrites, ..state }
+        State { allows_rewrites: self.allows_rewrites, keeps_files_apart: self.keeps_files_apart, ..state }
     }
 
     // The record.

@@ -40,7 +40,7 @@ impl Feed {
         let FeedOptions { form, first_token, last_token, .. } = options;
         let scope = Scope { cluster: ring.cluster, table: table.identity(), form, first_token, last_token, dc };
         cursor.iter().try_for_each(|cursor| scope.check(&cursor.scope))?;
-        let now = checked(&table, &ring, &options)?;
+        let now = checked(&table, &options)?;
         let unmarked = match &cursor {
             // A snapshot sends no deletions, so the rows that it has sent since the cursor's mark would stay.
             Some(cursor) if cursor.snapshot.is_some() && cursor.table.revision != now.revision => Unmarked::Unknown,
@@ -129,12 +129,9 @@ fn check_age(cursor: &Cursor, ring: &Ring, schema: &Schema, named: Option<&Table
 }
 
 /// The definition of a table, if it can have a feed with these options.
-fn checked(table: &Table, ring: &Ring, options: &FeedOptions) -> Result<Definition, FeedError> {
+fn checked(table: &Table, options: &FeedOptions) -> Result<Definition, FeedError> {
     let now = definition(table)
         .ok_or_else(|| FeedError::NotLogged { table: format!("{}.{}", table.keyspace, table.name) })?;
-    if !ring.logs_changes() {
-        return Err(FeedError::NotFinalized);
-    }
     if options.first_token > options.last_token {
         return Err(FeedError::Options { why: "the first token lies after the last" });
     }

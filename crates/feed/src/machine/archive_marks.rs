@@ -1,7 +1,7 @@
 //! The one time of the archive's marks, from the times of its keyspaces (`docs/mechanism/archive.md`).
 //!
 //! A mark waits briefly for a keyspace that lags. Then it goes on without it and says so, and the same holds for a gap. So a
-//! keyspace with few copies or a sloppy one keeps no other from a restore. Before cluster format 6 a mark cannot say so.
+//! keyspace with few copies or a sloppy one keeps no other from a restore.
 
 use super::progress::{Gap, Progress};
 use crate::limits;
@@ -41,8 +41,6 @@ pub struct ArchiveMarks {
     /// The keyspaces that have archived tables, and that of the batch log.
     #[serde(skip)]
     keyspaces: BTreeSet<Name>,
-    #[serde(skip)]
-    may_leave_out: bool,
 }
 
 impl ArchiveMarks {
@@ -55,7 +53,7 @@ impl ArchiveMarks {
         for name in keyspaces.iter().filter(|name| is_sloppy(name)) {
             self.sloppy.entry(name.clone()).or_insert(Some(now));
         }
-        (self.keyspaces, self.may_leave_out) = (keyspaces, ring.forgets_history());
+        self.keyspaces = keyspaces;
     }
 
     pub fn marked(&self) -> Option<Timestamp> {
@@ -92,7 +90,7 @@ impl ArchiveMarks {
 
     pub fn can_begin(&self, progress: &Progress) -> bool {
         self.keyspaces.iter().all(|name| progress.can_begin(name))
-            || (self.may_leave_out && self.leading().into_iter().any(|name| progress.can_begin(name)))
+            || self.leading().into_iter().any(|name| progress.can_begin(name))
     }
 
     /// Notes the gaps of these keyspaces, and goes on past them. Fails at the gap of the last keyspace in use.
@@ -108,7 +106,7 @@ impl ArchiveMarks {
             let is_lost = |name: &Name| self.short.get(name).is_some_and(|short| short.lost_until >= recently);
             // An unused keyspace ends no chain even if it is the only one, because a strict one may be created next.
             let is_used = self.is_of_users(name) && self.unused_since(name).is_none();
-            if !self.may_leave_out || (is_used && self.leading().into_iter().all(is_lost)) {
+            if is_used && self.leading().into_iter().all(is_lost) {
                 return Err(gap);
             }
         }
@@ -139,19 +137,18 @@ impl ArchiveMarks {
         // Unused keyspaces hold no mark back even if they are the only ones: the last table in use may just have been dropped.
         let lately = Some(now.saturating_sub(limits::KEYSPACE_LAG_MAX));
         let is_idle = |name: &Name| self.unused_since(name).is_some() && progress.has_replicas(name, lately);
-        let near = if self.may_leave_out && self.of_users().all(is_idle) {
+        let near = if self.of_users().all(is_idle) {
             lately
         } else {
             self.leading().into_iter().filter_map(time).max().map(|it| it.saturating_sub(limits::KEYSPACE_LAG_MAX))
         };
         let lags = times.iter().any(|(name, time)| *time < near && own_time(name).is_none());
         self.waits_since = self.waits_since.filter(|since| *since <= now).or(Some(now)).filter(|_| lags);
-        let waits = !self.may_leave_out || self.waits_since > Some(now.saturating_sub(limits::KEYSPACE_LAG_MAX));
+        let waits = self.waits_since > Some(now.saturating_sub(limits::KEYSPACE_LAG_MAX));
         let counted = times.iter().filter(|(name, time)| **time >= near || (waits && own_time(name).is_none()));
         self.marked = self.marked.max(counted.map(|(_, time)| *time).min().unwrap_or(Some(now)));
         for (name, time) in times {
             if time < self.marked {
-                assert!(self.may_leave_out, "a mark of format 5 holds for all keyspaces");
                 // Each change of this time stores a new catalog, so the time stays until the keyspace has caught up.
                 self.short
                     .entry(name.clone())

@@ -42,8 +42,8 @@ pub(super) struct Standing {
     pub whole_until: Option<Timestamp>,
 }
 
-/// The form of cluster format 5, which has all members and one standing.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The form of cluster format 5, which has all members and one standing. It is only read.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct PlacesV1 {
     ring_version: u64,
     logs: BTreeMap<NodeId, Place>,
@@ -90,20 +90,5 @@ impl From<PlacesV1> for Places {
         // The cursor does not tell how far its consumer lagged, so the unread writes may be those of any ring.
         let standing = Standing { holes, tolerance, lower, is_sloppy, ..Standing::new(1, None) };
         Places { ring_version, logs, follows_all: true, standings: [(BTreeSet::new(), standing)].into() }
-    }
-}
-
-impl From<Places> for PlacesV1 {
-    fn from(Places { ring_version, logs, follows_all, standings }: Places) -> PlacesV1 {
-        assert!(follows_all, "a feed follows all members until the upgrade is finalized");
-        let lowers = || standings.values().filter_map(|standing| standing.lower);
-        PlacesV1 {
-            ring_version,
-            logs,
-            holes: standings.values().flat_map(|standing| standing.holes.clone()).collect(),
-            tolerance: standings.values().map(|standing| standing.tolerance).min().unwrap_or(0),
-            lower: lowers().map(|(lower, _)| lower).min().zip(lowers().map(|(_, ended)| ended).max()),
-            is_sloppy: standings.values().any(|standing| standing.is_sloppy),
-        }
     }
 }

@@ -91,7 +91,7 @@ impl Progress {
             Progress::resume(Places { ring_version, logs: BTreeMap::new(), follows_all: true, standings });
         progress.take_ring(members, &[], now);
         for (node, place) in &mut progress.logs {
-            if logged_from.is_some() && members.ring.forgets_history() {
+            if logged_from.is_some() {
                 place.from = ChangesFrom::Since { time: now, logged_from };
             } else {
                 place.from = ChangesFrom::End;
@@ -240,8 +240,8 @@ impl Progress {
                 *since = standing.whole_until.min(*since);
             }
         }
-        // A node of release 0.3.0 may get the cursor until the upgrade is finalized. A leaving node waits for its readers.
-        let is_pinned = |node: &NodeId| !ring.forgets_history() || (ring.is_leaving(*node) && self.follows(*node));
+        // A leaving node waits for its readers.
+        let is_pinned = |node: &NodeId| ring.is_leaving(*node) && self.follows(*node);
         self.pinned = self.members.iter().copied().filter(is_pinned).collect();
         needed.extend(self.pinned.iter().map(|node| (*node, None)));
         for (node, since) in needed {

@@ -12,7 +12,7 @@ use kula_wire::verbs::gossip::{Delta, Push, Summary};
 impl Machine {
     /// Whether the rules of this module apply: the node is a member, and its exchanges cannot reach all others at once.
     pub(super) fn is_large(&self) -> bool {
-        self.may_summarise && self.voters.len() > limits::FANOUT_OWN + 1 && self.voters.contains(&self.me)
+        self.voters.len() > limits::FANOUT_OWN + 1 && self.voters.contains(&self.me)
     }
 
     /// Pushes the changes since the last push to all connected peers. The others get them by the exchange of a new link.

@@ -19,7 +19,6 @@ fn cluster(seed: u64, nodes: usize, in_dc2: usize) -> World {
 
 fn admit(world: &mut World, nodes: usize) {
     world.voters(&Vec::from_iter(1..=nodes));
-    world.allow_summaries();
 }
 
 fn see(world: &World, mut at: RangeInclusive<usize>, of: RangeInclusive<usize>, so: fn(&PeerView) -> bool) -> bool {

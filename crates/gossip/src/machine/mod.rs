@@ -76,8 +76,6 @@ pub enum Event {
         by: NodeId,
         is_same: bool,
     },
-    /// The cluster has format 6, so every member follows the rules of `large`.
-    AllowSummaries,
     /// A peer probed this node. The shell has answered.
     Probed {
         from: NodeId,
@@ -175,7 +173,6 @@ pub struct Machine {
     /// Known nodes that were voters and are none now. Their end is expected, and their farewell is no longer admitted.
     dismissed: BTreeSet<NodeId>,
     exchanges: Exchanges,
-    may_summarise: bool,
     /// This node's own state at its last push to all peers.
     pushed: Option<Digest>,
     probes: Probes,
@@ -238,7 +235,6 @@ impl Machine {
             voters: BTreeSet::new(),
             dismissed: BTreeSet::new(),
             exchanges: Exchanges::default(),
-            may_summarise: false,
             pushed: None,
             probes: Probes::default(),
             again: BTreeMap::new(),
@@ -276,7 +272,6 @@ impl Machine {
             Event::Push { from, deltas } => self.push_received(&mut turn, from, deltas),
             Event::Summary { from, ask, hash } => self.summary_received(&mut turn, from, ask, hash),
             Event::SummaryAnswered { by, is_same } => self.summary_answered(&mut turn, by, is_same),
-            Event::AllowSummaries => self.may_summarise = true,
             Event::Probed { from } => self.record_contact(&mut turn, from),
             Event::IndirectProbe { from, target, ask } => self.help(&mut turn, from, target, ask),
             Event::Acked { to, ack } => self.acked(&mut turn, to, ack),

@@ -186,10 +186,6 @@ impl World {
         }
     }
 
-    pub fn allow_summaries(&mut self) {
-        self.numbers().into_iter().for_each(|number| self.step(number, Event::AllowSummaries));
-    }
-
     /// Cuts one direction of the network. Open connections break after 4.5 s of silence.
     pub fn cut(&mut self, from: usize, to: usize) {
         self.cut.insert((from, to));

@@ -50,7 +50,7 @@ pub use sim::{Repair, Sim, Sync};
 pub use sstable::{Dump, OfFiles, Sstable};
 pub use tasks::{OnTable, Scrub, Snapshot, Snapshots, Task};
 pub use tools::{Demo, Dev, Doctor, Health, Top};
-pub use upgrade::Upgrade;
+pub use upgrade::{Convert, Upgrade};
 pub use versions::{History, Lost, Resolve};
 
 use clap::{Args, Parser, Subcommand, ValueEnum};

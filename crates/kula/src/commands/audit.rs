@@ -15,7 +15,6 @@ use std::collections::VecDeque;
 const LINES_AHEAD: usize = 256;
 /// Bytes of output that are written at once.
 const OUTPUT_BYTES: usize = 64 << 10;
-const NOT_FINALIZED: &str = "before `kula upgrade finalize` each node gives only its own; ask it with --at, or read its files if it is not upgraded";
 
 /// The search of one member.
 #[derive(Default)]
@@ -111,7 +110,6 @@ impl Member {
                 page["lacks"].is_string().then(|| text(&page["lacks"]))
             }
             (_, Some("unreachable")) => Some("it is down or out of reach".into()),
-            (_, Some("unsupported")) => Some(NOT_FINALIZED.into()),
             (_, Some("busy")) => Some("it serves too many searches at once".into()),
             _ => Some("it did not answer in time".into()),
         };

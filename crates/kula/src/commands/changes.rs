@@ -108,7 +108,6 @@ fn query(wanted: &Changes) -> String {
         let start = |part: u32| i128::from(i64::MIN) + (i128::from(part) << 64) / i128::from(parts);
         query += &format!("&first-token={}&last-token={}", start(part - 1), start(part) - 1);
     }
-    // Nodes of release 0.3.0 refuse this parameter.
     query.extend(wanted.skip_unreadable.then_some("&skip-unreadable=true"));
     query
 }
@@ -242,9 +241,6 @@ fn status(client: &Client, global: &Global) -> Result<Verdict, Failure> {
     } else {
         let tables: Vec<&str> = status["tables"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
         outln!("tables with cdc = true: {}", if tables.is_empty() { "none".into() } else { tables.join(", ") });
-        if status["logging"] == false {
-            outln!("nothing is logged before kula upgrade finalize");
-        }
         let row = |node: &Value| {
             let covers = match node["seconds"].as_u64() {
                 Some(seconds) => kula_types::span::in_words(seconds * 1_000, " "),

@@ -45,10 +45,14 @@ fn tie_to_launcher() -> bool {
 
 /// A start that was refused, or a node that had to stop: what, why, what next.
 pub fn refused(error: &StartError) -> Verdict {
+    refused_with(error, &error.next())
+}
+
+pub fn refused_with(error: &StartError, next: &str) -> Verdict {
     let code = error.code();
     errln!("error {code}: {error}");
     errln!("  why: {}", error.page().why());
-    errln!("  next: {}", error.next());
+    errln!("  next: {next}");
     errln!("  more: kula explain {code}");
     if error.is_usage() { Verdict::Usage } else { Verdict::Error }
 }

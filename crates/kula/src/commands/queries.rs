@@ -86,7 +86,6 @@ pub(super) fn report_missing(answer: &Value, beginning: &str) -> Verdict {
     let member = |member: &Value| {
         let why = match member["gap"].as_str() {
             Some("unreachable") => "down or out of reach",
-            Some("unsupported") => "not asked before `kula upgrade finalize`; use --at",
             _ => "no answer in time",
         };
         format!("{} ({why})", text(&member["name"]))

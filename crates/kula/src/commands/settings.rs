@@ -110,13 +110,7 @@ fn page_of_change(spread: &Value) -> String {
 
 pub fn show(global: &Global) -> Result<Verdict, Failure> {
     let client = Client::new(global)?;
-    let all = match client.get_json(ROUTE) {
-        Err(failure) if failure.code() == Some(codes::NO_SUCH_ROUTE.code) => {
-            errln!("note: this node runs an earlier release, which does not compare its settings with other nodes'");
-            json!({ "settings": client.get_json("/v1/config")? })
-        }
-        all => all?,
-    };
+    let all = client.get_json(ROUTE)?;
     let keys = |title: &str, is_listed: fn(&&Value) -> bool| {
         let keys = Vec::from_iter(list(&all["settings"]).iter().filter(is_listed).map(|it| text(&it["key"])));
         if keys.is_empty() { String::new() } else { format!("\n{title}: {}", keys.join(", ")) }

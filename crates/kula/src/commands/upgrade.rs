@@ -1,23 +1,63 @@
-//! `kula upgrade`: how far a rolling upgrade is, and its end.
+//! `kula upgrade`: how far a rolling upgrade is, its end, and the conversion of an older node's directory.
 
-use super::admin::confirm;
+use super::{admin::confirm, node};
 use crate::{
-    cli::{Global, Output, Upgrade},
+    cli::{Convert, Global, Output, Upgrade},
     client::{Client, Failure},
     exit::Verdict,
     print,
 };
+use kula_node::{Converted, StartError};
+use kula_storage::StorageError;
 use serde_json::{Value, json};
 
 pub fn run(command: &Upgrade, global: &Global) -> Result<Verdict, Failure> {
-    let client = Client::new(global)?;
     let view = match command {
-        Upgrade::Status => status(&client)?,
-        Upgrade::Finalize => finalize(&client, global)?,
+        Upgrade::Status => status(&Client::new(global)?)?,
+        Upgrade::Finalize => finalize(&Client::new(global)?, global)?,
+        Upgrade::Convert(arguments) => return convert(arguments, global),
     };
     match global.output {
         Output::Json => outln!("{view}"),
         Output::Human => outln!("{}", page(&view)),
+    }
+    Ok(Verdict::Ok)
+}
+
+fn convert(arguments: &Convert, global: &Global) -> Result<Verdict, Failure> {
+    let named = [
+        ("node.data", node::text_of("--data", arguments.data.as_deref())?),
+        ("tls.certs", node::text_of("--certs", global.certs.as_deref())?),
+        ("encryption.key", arguments.encryption_key.as_ref().map(|key| key.expose().clone())),
+    ];
+    let flags = named.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect();
+    let converted = node::layers(arguments.config.as_deref(), flags).and_then(|layers| {
+        let config = kula_node::config::load(&layers)?.config;
+        Ok((kula_node::convert(&config)?, config.node.data.display().to_string()))
+    });
+    let (state, from, said) = match &converted {
+        Err(error @ StartError::Storage(StorageError::Locked)) => {
+            return Ok(node::refused_with(error, "stop all nodes of the cluster first"));
+        }
+        Err(error @ (StartError::Storage(_) | StartError::Ring(_) | StartError::Catalog(_))) => {
+            let next = format!("{}; then run the conversion again, which may have begun", error.next());
+            return Ok(node::refused_with(error, &next));
+        }
+        Err(error) => return Ok(node::refused(error)),
+        Ok((Converted::NoNode, data)) => {
+            return Err(Failure::Usage(format!("no node has run in {data}; name its directory with --data")));
+        }
+        Ok((Converted::Unchanged, data)) => {
+            ("unchanged", None, format!("{data} needs no conversion: this release starts in it"))
+        }
+        Ok((Converted::Converted { from }, data)) => {
+            let next = "start the nodes once all are converted, and then run kula upgrade finalize";
+            ("converted", Some(from), format!("{data} is converted from cluster format {from}; {next}"))
+        }
+    };
+    match global.output {
+        Output::Json => outln!("{}", json!({ "state": state, "from_format": from })),
+        Output::Human => outln!("{said}"),
     }
     Ok(Verdict::Ok)
 }
@@ -68,7 +108,9 @@ fn page(view: &Value) -> String {
     let nodes = view["nodes"].as_array().map_or(&[][..], Vec::as_slice);
     let known = |node: &Value| node["format_newest"].as_u64();
     let newest = view["format_newest"].as_u64();
-    let state = if newest <= view["format"].as_u64() {
+    let state = if !view["format"].as_u64().is_some_and(kula_placement::is_runnable) {
+        "this release needs a cluster that is finalized under 0.5.0, or converted: kula explain K0634"
+    } else if newest <= view["format"].as_u64() {
         "no node that is up knows a newer one"
     } else if nodes.iter().all(|node| known(node) == newest) {
         "every node is upgraded, and can go back until: kula upgrade finalize"

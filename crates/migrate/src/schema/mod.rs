@@ -314,8 +314,8 @@ fn user_types(keyspace: &str, mut rows: Vec<Value>) -> Vec<Arc<UserType>> {
     let mut types = Vec::new();
     let read = |row: &Value, types: &[Arc<UserType>]| {
         let fields = row["field_names"].as_array()?.iter().zip(row["field_types"].as_array()?);
-        let fields = fields
-            .map(|(name, ty)| Some(Field { name: name.as_str()?.parse().ok()?, ty: parse(ty.as_str()?, types).ok()? }));
+        let fields =
+            fields.map(|(name, ty)| Some(Field::new(name.as_str()?.parse().ok()?, parse(ty.as_str()?, types).ok()?)));
         Some(UserType {
             keyspace: keyspace.parse().ok()?,
             name: text(row, "type_name").parse().ok()?,

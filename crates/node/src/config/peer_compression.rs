@@ -15,9 +15,8 @@ pub enum PeerCompression {
 }
 
 impl PeerCompression {
-    /// The set is empty before cluster format 6, because earlier releases cannot read a compressed connection.
     pub(crate) fn peers(self, ring: &Ring, me: NodeId) -> Set<NodeId> {
-        let Some(own) = ring.node(me).filter(|_| ring.forgets_history()) else { return Set::default() };
+        let Some(own) = ring.node(me) else { return Set::default() };
         let is_beyond = |peer: &&RingNode| match self {
             PeerCompression::None => false,
             PeerCompression::Dc => peer.dc != own.dc,
@@ -34,10 +33,10 @@ mod tests {
     use crate::fixture::{id, ring};
 
     #[test]
-    fn members_beyond_the_boundary_are_selected_once_the_upgrade_is_finalized() {
+    fn members_beyond_the_boundary_are_selected() {
         for (setting, first) in [(Setting::All, 2), (Setting::Rack, 3), (Setting::Dc, 4), (Setting::None, 5)] {
-            assert_eq!(setting.peers(&ring(6), id(1)), (first..5).map(id).collect());
-            assert!(setting.peers(&ring(5), id(1)).is_empty() && setting.peers(&ring(6), id(8)).is_empty());
+            assert_eq!(setting.peers(&ring(8), id(1)), (first..5).map(id).collect());
+            assert!(setting.peers(&ring(8), id(8)).is_empty());
         }
     }
 }

@@ -18,7 +18,6 @@ use kula_disk::{
     encrypted::{DirectoryKey, EncryptedDisk, KEY_FILE, KeyFile, KeyId, MasterKey},
 };
 use kula_operator::codes::{self, Code};
-use kula_placement::form::allows_encryption;
 use rustix::process::{DumpableBehavior, Resource, Rlimit, getrlimit, set_dumpable_behavior, setrlimit};
 use std::{sync::Arc, time::Duration};
 
@@ -41,8 +40,6 @@ pub enum EncryptionError {
     KeyFile(#[from] StateError),
     #[error("encryption.key is set, and the data directory has unencrypted data")]
     HasPlainData,
-    #[error("an encrypted node needs a finalized upgrade, and this node's cluster still has format {format}")]
-    NotFinalized { format: u8 },
     #[error("core dumps, which would have the keys, cannot be turned off: {0}")]
     CoreDumps(std::io::Error),
     #[error(transparent)]
@@ -66,10 +63,9 @@ impl EncryptionError {
             | EncryptionError::OtherKeyFile
             | EncryptionError::KeyFileBesidePlainData
             | EncryptionError::KeyFile(_) => codes::MASTER_KEY_WRONG,
-            EncryptionError::HasPlainData
-            | EncryptionError::NotFinalized { .. }
-            | EncryptionError::CoreDumps(_)
-            | EncryptionError::Mark(_) => codes::ENCRYPTION_REFUSED,
+            EncryptionError::HasPlainData | EncryptionError::CoreDumps(_) | EncryptionError::Mark(_) => {
+                codes::ENCRYPTION_REFUSED
+            }
         }
     }
 
@@ -79,7 +75,7 @@ impl EncryptionError {
                 "check the file or the command; only a new directory can take a new key (openssl rand -hex 32)"
             }
             EncryptionError::NoKey { .. } => {
-                "name the key with KULA_ENCRYPTION_KEY=file:PATH, the setting encryption.key, or kula sstable --encryption-key"
+                "name the key with KULA_ENCRYPTION_KEY=file:PATH, the setting encryption.key, or a command's --encryption-key"
             }
             EncryptionError::WrongKey { .. } => {
                 "name the right key; a node that is to change its key needs the old one as encryption.previous_key"
@@ -103,9 +99,6 @@ impl EncryptionError {
             }
             EncryptionError::HasPlainData => {
                 "encrypt the stopped node's directory with kula encrypt; until then it runs unencrypted with --set encryption.allow_plain=true"
-            }
-            EncryptionError::NotFinalized { .. } => {
-                "upgrade all members and run kula upgrade finalize; then start a new node with a new directory, or encrypt a member"
             }
         }
     }
@@ -257,9 +250,7 @@ pub(crate) fn open(plain: Arc<dyn Disk>, keys: &MasterKeys, allows_plain: bool) 
     } else {
         key.store(&*plain, "", master).map_err(StartError::Directory)?;
     }
-    let disk = Arc::new(EncryptedDisk::new(plain, key, master.id()));
-    kula_ring::create_ballots(&*disk)?;
-    Ok(disk)
+    Ok(Arc::new(EncryptedDisk::new(plain, key, master.id())))
 }
 
 fn is_new(plain: &dyn Disk) -> bool {
@@ -278,31 +269,4 @@ fn rewrap_snapshots(plain: &dyn Disk, previous: &MasterKey, master: &MasterKey) 
         }
     }
     Ok(())
-}
-
-/// Refuses a ring of a format whose nodes must be able to go back to a release without encryption.
-pub(crate) fn check_format(disk: &dyn Disk, ring: &kula_placement::Ring) -> Result<(), EncryptionError> {
-    check_format_if(disk.master_key_id().is_some(), ring)
-}
-
-fn check_format_if(is_encrypted: bool, ring: &kula_placement::Ring) -> Result<(), EncryptionError> {
-    if !is_encrypted || ring.is_none() || allows_encryption(ring.format) {
-        return Ok(());
-    }
-    Err(EncryptionError::NotFinalized { format: ring.format })
-}
-
-/// As `check_format`. A node without a ring also refuses members of a release without encryption, because those would let it
-/// join, and its end would then hold up their transfer.
-pub(crate) fn check_cluster(
-    disk: &dyn Disk,
-    ring: &kula_placement::Ring,
-    peers: &kula_gossip::Membership,
-) -> Result<(), EncryptionError> {
-    let members = peers.up().filter(|(_, peer)| peer.ring_version() > 0);
-    let older = members.filter_map(|(_, peer)| peer.format_newest()).find(|format| !allows_encryption(*format));
-    match older.filter(|_| disk.master_key_id().is_some() && ring.is_none()) {
-        Some(format) => Err(EncryptionError::NotFinalized { format }),
-        None => check_format(disk, ring),
-    }
 }

@@ -47,15 +47,6 @@ fn a_wrong_or_missing_key_is_refused_and_nothing_is_written() {
 }
 
 #[test]
-fn only_an_encrypted_directory_refuses_a_ring_from_before_format_6() {
-    let refuses = |key, format| {
-        let disk = open(Arc::new(SimDisk::new(1)), &keys(key, None), false).unwrap();
-        check_format(&*disk, &crate::fixture::ring(format)).is_err()
-    };
-    assert_eq!([refuses(Some(1), 5), refuses(Some(1), 6), refuses(None, 5)], [true, false, false]);
-}
-
-#[test]
 fn a_power_loss_in_the_first_start_leaves_a_directory_that_opens() {
     let disk = SimDisk::recording(1);
     start(&disk, Some(1), None).unwrap();

@@ -2,11 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests; the lint knows only functions marked so")]
 
+use crate::catalog::house::{keyspace_of, table_of};
 use futures::future::BoxFuture;
 use kula_actor::{ActorRef, Escalation, Intensity, Reply};
-use kula_catalog::{
-    AlterKeyspace, CatalogActor, CatalogError, CreateKeyspace, CreateTable, DropKeyspace, Get, SchemaHandle,
-};
+use kula_catalog::{CatalogActor, CatalogError, Command, Get, SchemaHandle, Submit};
 use kula_clock::{Hlc, ManualClock, SeededEntropy};
 use kula_disk::{
     SimDisk,
@@ -124,12 +123,21 @@ fn what_is_answered_is_published_and_survives_a_power_loss() {
     let ended = live(|house| async move {
         let (reply, answer) = Reply::pair();
         let settings = KeyspaceSettings { rf: 2, ..KeyspaceSettings::default() };
-        house.catalog.tell(CreateKeyspace { name: name("shop"), settings: settings.clone(), reply }).unwrap();
-        assert_eq!(answer.await.unwrap().unwrap().name, name("shop"));
+        house
+            .catalog
+            .tell(Submit { command: Command::CreateKeyspace { name: name("shop"), settings: settings.clone() }, reply })
+            .unwrap();
+        assert_eq!(keyspace_of(answer.await.unwrap().unwrap()).name, name("shop"));
         let (reply, answer) = Reply::pair();
         let definition = TableDefinition::simple(name("carts"), TableKind::Causal, TableOptions::default());
-        house.catalog.tell(CreateTable { keyspace: name("shop"), definition, reply }).unwrap();
-        let table = answer.await.unwrap().unwrap();
+        house
+            .catalog
+            .tell(Submit {
+                command: Command::CreateTable { keyspace: name("shop"), definition, masks: Vec::new() },
+                reply,
+            })
+            .unwrap();
+        let table = table_of(answer.await.unwrap().unwrap());
 
         let published = house.schema.load();
         assert_eq!(published.resolve("shop", "carts").unwrap(), table);
@@ -150,14 +158,32 @@ fn operations_sent_at_once_are_done_in_order_and_each_is_answered() {
         let (drop_it, dropped) = Reply::pair();
         let (again, created_again) = Reply::pair();
         let (get, got) = Reply::pair();
-        house.catalog.tell(CreateKeyspace { name: name("shop"), settings: settings(1), reply: create }).unwrap();
-        house.catalog.tell(AlterKeyspace { name: name("shop"), settings: settings(2), reply: alter }).unwrap();
-        house.catalog.tell(DropKeyspace { name: name("shop"), reply: drop_it }).unwrap();
-        house.catalog.tell(CreateKeyspace { name: name("shop"), settings: settings(3), reply: again }).unwrap();
-        assert_eq!(created.await.unwrap().unwrap().generation, 0);
-        assert_eq!(altered.await.unwrap().unwrap().generation, 0);
+        house
+            .catalog
+            .tell(Submit {
+                command: Command::CreateKeyspace { name: name("shop"), settings: settings(1) },
+                reply: create,
+            })
+            .unwrap();
+        house
+            .catalog
+            .tell(Submit {
+                command: Command::AlterKeyspace { name: name("shop"), settings: settings(2) },
+                reply: alter,
+            })
+            .unwrap();
+        house.catalog.tell(Submit { command: Command::DropKeyspace { name: name("shop") }, reply: drop_it }).unwrap();
+        house
+            .catalog
+            .tell(Submit {
+                command: Command::CreateKeyspace { name: name("shop"), settings: settings(3) },
+                reply: again,
+            })
+            .unwrap();
+        assert_eq!(keyspace_of(created.await.unwrap().unwrap()).generation, 0);
+        assert_eq!(keyspace_of(altered.await.unwrap().unwrap()).generation, 0);
         assert!(dropped.await.unwrap().is_ok());
-        assert_eq!(created_again.await.unwrap().unwrap().generation, 1);
+        assert_eq!(keyspace_of(created_again.await.unwrap().unwrap()).generation, 1);
         house.catalog.tell(Get { reply: get }).unwrap();
         assert_eq!(&*got.await.unwrap(), &*house.schema.load());
         assert_eq!(house.ring.load().settings(&name("shop")), Some(&settings(3)));
@@ -172,7 +198,13 @@ fn a_failed_sync_fences_the_node_and_nothing_is_acknowledged() {
         house.disk.inject(Target::Sync, 0, Fault::Io);
         let (reply, answer) = Reply::pair();
         let definition = TableDefinition::simple(name("t"), TableKind::Lww, TableOptions::default());
-        house.catalog.tell(CreateTable { keyspace: name("kv"), definition, reply }).unwrap();
+        house
+            .catalog
+            .tell(Submit {
+                command: Command::CreateTable { keyspace: name("kv"), definition, masks: Vec::new() },
+                reply,
+            })
+            .unwrap();
         assert!(matches!(answer.await, Ok(Err(CatalogError::Disk(_)))));
         assert_eq!(&*house.schema.load(), &Schema::first());
         std::future::pending::<()>().await;
@@ -187,7 +219,13 @@ fn without_a_clock_lease_nothing_is_created() {
         house.hlc.extend(Timestamp::MIN);
         let (reply, answer) = Reply::pair();
         let definition = TableDefinition::simple(name("t"), TableKind::Lww, TableOptions::default());
-        house.catalog.tell(CreateTable { keyspace: name("kv"), definition, reply }).unwrap();
+        house
+            .catalog
+            .tell(Submit {
+                command: Command::CreateTable { keyspace: name("kv"), definition, masks: Vec::new() },
+                reply,
+            })
+            .unwrap();
         assert!(matches!(answer.await, Ok(Err(CatalogError::ClockLease))));
     });
     assert_eq!(ended, Ok(()));

@@ -9,6 +9,5 @@ mod coordinator;
 mod coordinator_alone;
 mod handoff;
 mod http;
-mod released;
 #[path = "../../../transport/tests/nodes/stepped.rs"]
 mod stepped;

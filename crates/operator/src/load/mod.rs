@@ -19,7 +19,7 @@ use std::{
     time::Duration,
 };
 
-/// Asks for the receiver's `NodeLoad`, as JSON. From cluster format 7 on.
+/// Asks for the receiver's `NodeLoad`, as JSON.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct AskLoad;
 
@@ -106,13 +106,7 @@ impl Operator {
     }
 
     async fn loads_of_members(&self, timeout: Duration) -> BTreeMap<NodeId, NodeLoad> {
-        let others = async {
-            if self.parts().ring.load().weighs_roles() {
-                self.ask_members(&AskLoad, timeout).await
-            } else {
-                BTreeMap::new()
-            }
-        };
+        let others = self.ask_members(&AskLoad, timeout);
         let (own, others) = join(self.own_load(), others).await;
         let read =
             |(node, answer): (NodeId, Result<Blob, _>)| Some((node, serde_json::from_slice(&answer.ok()?.0).ok()?));

@@ -15,14 +15,8 @@ use kula_gossip::{PeerView, State};
 use kula_placement::Ring;
 use kula_repair::{GetHolds, GetLag, SealAge, Watch};
 use kula_schema::Table;
-use kula_transport::TransportError;
 use kula_types::{Mono, NodeId, TableId, Token};
-use kula_wire::verbs::{
-    repair::Lag,
-    round::{Held, Holds},
-    seal::{AskRounds, Blocked, Blocker, Rounds},
-    status::AskLag,
-};
+use kula_wire::verbs::{repair::Lag, round::Holds, status::AskLag};
 use serde::Serialize;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -59,7 +53,6 @@ pub struct SealView {
 pub struct Holder {
     pub node: String,
     pub share: f64,
-    /// The held keyspaces. The list is empty before cluster format 6, where a holder stops all keyspaces.
     pub keyspaces: Vec<String>,
     /// The age of the oldest seal in these ranges; None if some have none.
     pub age_ms: Option<u64>,
@@ -74,7 +67,7 @@ pub(crate) struct Seals {
     pub age: SealAge,
     /// The leader's report; None if no leader has answered.
     pub holds: Option<Holds>,
-    /// The members whose comparison is late. They are asked only if rounds are behind, and from cluster format 6 on.
+    /// The members whose comparison is late. They are asked only if rounds are behind.
     pub lags: Vec<(NodeId, Lag)>,
     /// This node, and those that it has heard of since its start. The leader's report may be older than these.
     pub sights: BTreeMap<NodeId, Sight>,
@@ -102,7 +95,7 @@ impl Operator {
     pub(crate) async fn seals(&self, table: Option<&Arc<Table>>, token: Option<Token>) -> Seals {
         let parts = self.parts();
         let (ring, schema) = (parts.ring.load(), parts.schema.load());
-        let interval = parts.repair.rounds.load().interval_ms.map(Duration::from_millis);
+        let interval = parts.repair.seal_every;
         let watch = Watch { now: parts.clock.wall(), interval, running: parts.clock.mono().since(self.started) };
         let age = match table {
             Some(table) => watch.age_of(&ring, &schema, [table].into_iter()),
@@ -110,10 +103,10 @@ impl Operator {
         };
         // A silent member must cost one timeout, not two.
         let lags = OptionFuture::from(age.is_overdue.then(|| self.lags()));
-        let (mut holds, lags) = join(self.holds(&ring, table.map(|table| table.id).zip(token)), lags).await;
+        let (mut holds, lags) = join(self.holds(table.map(|table| table.id).zip(token)), lags).await;
         if let Some((holds, table)) = holds.as_mut().zip(table) {
             let keyspace = table.keyspace.to_string();
-            holds.held.retain(|held| held.keyspaces.is_empty() || held.keyspaces.contains(&keyspace));
+            holds.held.retain(|held| held.keyspaces.contains(&keyspace));
         }
         let (membership, now) = (parts.gossip.membership().load(), parts.clock.mono());
         let others = membership.nodes.iter().map(|(id, view)| (*id, Sight::of(view, now)));
@@ -126,10 +119,8 @@ impl Operator {
     }
 
     async fn lags(&self) -> Vec<(NodeId, Lag)> {
-        let may_ask = self.parts().ring.load().forgets_history();
-        let asked = OptionFuture::from(may_ask.then(|| self.ask_members(&AskLag, limits::VIEW_TIMEOUT)));
-        let (own, others) = join(self.own_lag(), asked).await;
-        let others = others.unwrap_or_default().into_iter().filter_map(|(node, answer)| Some((node, answer.ok()??)));
+        let (own, others) = join(self.own_lag(), self.ask_members(&AskLag, limits::VIEW_TIMEOUT)).await;
+        let others = others.into_iter().filter_map(|(node, answer)| Some((node, answer.ok()??)));
         others.chain(own.map(|lag| (self.parts().me, lag))).collect()
     }
 
@@ -139,37 +130,9 @@ impl Operator {
         tokio::time::timeout(limits::PART_TIMEOUT_OF_A_VIEW, answer).await.ok()?.ok()?
     }
 
-    async fn holds(&self, ring: &Ring, about: Option<(TableId, Token)>) -> Option<Holds> {
-        if !ring.forgets_history() {
-            return self.holds_of_whole_rounds(ring).await;
-        }
+    async fn holds(&self, about: Option<(TableId, Token)>) -> Option<Holds> {
         let (reply, answer) = Reply::pair();
         self.parts().repair.actor.tell(GetHolds::new(about, reply)).ok()?;
         tokio::time::timeout(limits::VIEW_TIMEOUT, answer).await.ok()?.ok()?
-    }
-
-    /// Before cluster format 6 the leader never changes, may be of an earlier release, and has one obstacle for all tokens.
-    async fn holds_of_whole_rounds(&self, ring: &Ring) -> Option<Holds> {
-        let (parts, leader) = (self.parts(), kula_repair::leader(ring)?);
-        let (own, deadline) =
-            (Rounds::clone(&parts.repair.rounds.load()), parts.clock.mono().after(limits::VIEW_TIMEOUT));
-        let asked = (leader != parts.me).then_some(leader);
-        let Rounds { interval_ms, blocked } =
-            match self.peers().ask_all(asked, &AskRounds, deadline).await.remove(&leader) {
-                None => own,
-                Some(Err(TransportError::NotConnected)) => {
-                    Rounds { blocked: Some(Blocked { member: leader, by: Blocker::Unreachable }), ..own }
-                }
-                Some(answer) => answer.ok()?,
-            };
-        let sealed = parts.schema.load().tables().filter_map(|table| Some(table.seal.sealed?.date)).max();
-        let all = |Blocked { member, by }| Held {
-            member,
-            cause: by.into(),
-            keyspaces: Vec::new(),
-            millionths: 1_000_000,
-            sealed,
-        };
-        Some(Holds { leader, interval_ms, held: Vec::from_iter(blocked.map(all)), running_ms: None, last_ms: None })
     }
 }

@@ -5,7 +5,11 @@ use crate::fixture::{id, ring};
 use kula_lattice::Join;
 use kula_schema::{Schema, TableDefinition, TableKind, TableOptions};
 use kula_types::{Horizon, Seal, TableRanges, Timestamp, TokenSpan};
-use kula_wire::verbs::{repair::LagCause, round::Cause};
+use kula_wire::verbs::{
+    repair::LagCause,
+    round::{Cause, Held},
+    seal::Blocker,
+};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 const HALF: TokenSpan = TokenSpan { first: Token(0), last: Token::MAX };
@@ -27,7 +31,7 @@ fn sealed(rounds: &[(TokenSpan, u32)]) -> Schema {
 
 /// The findings of a node that has run so many hours, if n3 holds half of the tokens for this cause.
 fn seals(schema: &Schema, running: u32, cause: Option<Cause>) -> Seals {
-    let ring = Arc::new(Ring::new(kula_placement::RingFacts { format: 6, ..ring(6).facts().clone() }).unwrap());
+    let ring = Arc::new(ring(6));
     let watch = Watch { now: ago(0), interval: Some(HOUR), running: running * HOUR };
     let held =
         |cause| Held { member: id(3), cause, keyspaces: vec!["kv".into()], millionths: 500_000, sealed: Some(ago(30)) };

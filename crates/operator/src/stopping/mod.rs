@@ -10,7 +10,6 @@ mod witnesses;
 
 use crate::{Operator, OperatorError, limits};
 use futures::future::join3;
-use kula_transport::TransportError;
 use kula_wire::verbs::status::AskIncomplete;
 use serde::Serialize;
 use witnesses::Witnesses;
@@ -95,10 +94,8 @@ impl Operator {
             self.ask_members(&AskIncomplete, limits::VIEW_TIMEOUT),
         )
         .await;
-        let incomplete = answers.into_iter().filter_map(|(node, answer)| match answer {
-            Ok(ranges) => ranges.is_sound().then_some((node, ranges.partitions)),
-            Err(TransportError::UnknownVerb { .. }) => Some((node, Vec::new())),
-            Err(_) => None,
+        let incomplete = answers.into_iter().filter_map(|(node, answer)| {
+            answer.ok().filter(|ranges| ranges.is_sound()).map(|ranges| (node, ranges.partitions))
         });
         Witnesses {
             views: others.into_iter().chain([own]).map(|view| (view.node, view)).collect(),

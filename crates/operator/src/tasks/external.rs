@@ -40,12 +40,7 @@ impl TaskControl {
 }
 
 impl Operator {
-    /// Lists a job as a task of this node, until the returned reply ends it. A full list cancels the job.
-    pub fn track_task(&self, id: TaskId, kind: TaskKind, control: TaskControl) -> Reply<Outcome> {
-        self.track_task_on(id, kind, String::new(), control)
-    }
-
-    /// As `track_task`, for a task that concerns one table.
+    /// Lists a job on `target` as a task of this node, until the returned reply ends it. A full list cancels the job.
     pub fn track_task_on(&self, id: TaskId, kind: TaskKind, target: String, control: TaskControl) -> Reply<Outcome> {
         let (reply, end) = Reply::pair();
         drop(self.tasks_actor().tell_forced(Track { id, kind, target, control, end }));

@@ -44,9 +44,6 @@ impl Operator {
     /// The healings that copy SSTables. Only a node with incomplete ranges can have one.
     async fn healings(&self, incomplete: &BTreeMap<NodeId, IncompleteRanges>) -> Vec<TaskView> {
         let parts = self.parts();
-        if !parts.ring.load().moves_sstables() {
-            return Vec::new();
-        }
         let own = async {
             let (reply, healing) = Reply::pair();
             incomplete.get(&parts.me).and_then(|_| parts.repair.actor.tell(GetHealing { reply }).ok())?;

@@ -13,7 +13,7 @@ pub(crate) struct Figures {
     pub(super) statements: BTreeMap<String, Load>,
     /// The statements on the one table that was asked for. None for all tables, and from earlier releases.
     pub(super) table_statements: Option<BTreeMap<String, Load>>,
-    /// The disk space of that table's indexes and views. From cluster format 6 on.
+    /// The disk space of that table's indexes and views.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) index_bytes: Option<u64>,
 }

@@ -50,15 +50,6 @@ pub(crate) struct KnownFootprints {
 
 impl Operator {
     /// The sum over the members, for all tables or for `keyspace.table`. Keys are shown where `may_read` allows it.
-    pub async fn usage(
-        &self,
-        table: Option<&str>,
-        may_read: impl Fn(&str, &str) -> bool,
-    ) -> Result<UsageView, OperatorError> {
-        self.usage_report(table, may_read).await.map(|report| report.usage)
-    }
-
-    /// As `usage`, with the statements that pass many tombstones.
     pub async fn usage_report(
         &self,
         table: Option<&str>,
@@ -169,7 +160,7 @@ impl Operator {
     }
 
     async fn index_bytes(&self, table: Option<TableId>) -> Option<u64> {
-        let table = table.filter(|_| self.parts().ring.load().forgets_history())?;
+        let table = table?;
         let sizes = tokio::time::timeout(limits::PART_TIMEOUT_OF_A_VIEW, self.table_sizes()).await.ok()?.ok()?;
         Some(sizes.get(&table).map_or(0, |size| size.indexes.values().map(|index| index.disk_bytes).sum()))
     }

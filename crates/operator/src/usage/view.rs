@@ -59,7 +59,7 @@ pub struct StatementView {
     pub executions: RequestsView,
 }
 
-/// A `UsageView` with the parts that its released fields have no room for.
+/// The answer to `GET /v1/usage`. `kula top` records only its `UsageView`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -98,8 +98,6 @@ pub struct NodeTableView {
     pub stored: Footprint,
     /// The disk space of indexes and materialized views, which `stored` lacks; None if the node did not tell it.
     pub index_bytes: Option<u64>,
-    /// False for a node whose release does not tell its statements by table.
-    pub tells_statements: bool,
 }
 
 impl TableDetails {
@@ -118,14 +116,12 @@ impl NodeTableView {
     pub(super) fn of(name: String, figures: &Figures) -> NodeTableView {
         let none = TableFigures::default();
         let TableFigures { reads, writes, footprint, .. } = figures.tables.values().next().unwrap_or(&none);
-        let tells_statements = figures.table_statements.is_some();
         NodeTableView {
             name,
             reads: reads.into(),
             writes: writes.into(),
             stored: *footprint,
             index_bytes: figures.index_bytes,
-            tells_statements,
         }
     }
 }

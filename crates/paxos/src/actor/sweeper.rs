@@ -165,7 +165,7 @@ async fn has_caught_up(host: &NodeHost, CatchingUp { renewed, swept, fellows }: 
         return false;
     }
     let others = || ring.nodes.iter().map(|node| node.id).filter(|id| *id != host.me() && !ring.is_lost(*id));
-    if others().next().is_none() || !ring.has_epochs() {
+    if others().next().is_none() {
         return true;
     }
     if renewed.is_none() && others().any(|node| host.reaches(node)) {

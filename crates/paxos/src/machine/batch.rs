@@ -115,7 +115,7 @@ impl Batch<'_> {
     async fn run(&mut self, mut round: Round<'_>) -> Result<Option<Vec<Verdict>>, Failure> {
         let count = self.selections.len();
         // An update must rise above the values and tombstones that are not older than the present, in whichever column.
-        let (since, columns) = (round.rounds.host.wall(), self.columns.as_ref().filter(|_| round.ring.reads_parts()));
+        let (since, columns) = (round.rounds.host.wall(), self.columns.as_ref());
         let columns = columns.map(|columns| columns.since(Some(since)));
         let columns = columns.as_ref();
         if std::mem::take(&mut self.may_peek)

@@ -93,9 +93,6 @@ impl Proposer {
     /// Returns the commit level, if the serial quorum does not meet it anyway.
     fn check(&self, request: &Decide) -> Result<Option<Consistency>, CoordinatorError> {
         let (ring, bytes) = (self.host.ring(), request.key.as_bytes().len());
-        if !ring.has_epochs() {
-            return Err(CoordinatorError::NotFinalized);
-        }
         if !(1..=KEY_BYTES_MAX).contains(&bytes) {
             return Err(CoordinatorError::KeyLength { bytes, max: KEY_BYTES_MAX });
         }

@@ -62,7 +62,7 @@ pub async fn unswept(host: Rc<dyn Host>, goal: Goal) -> Vec<TableRanges> {
         Goal::Move { .. } => true,
         Goal::CatchUp { ring_version, .. } => host.ring().version >= ring_version,
     };
-    if is_ready && (goal.next_start(DecoratedKey::before(Token::MIN)).is_none() || !host.ring().has_epochs()) {
+    if is_ready && goal.next_start(DecoratedKey::before(Token::MIN)).is_none() {
         return Vec::new();
     }
     if !is_ready || !host.barrier().await {

@@ -21,7 +21,7 @@ fn begun([near, far]: [u128; 2], copies: &[&str], change: StagedChange) -> Ring 
     let settings = |copies: &str| KeyspaceSettings::default().with_replication(Replication::parse(copies).unwrap());
     let keyspaces =
         (0..).zip(copies).map(|(at, copies)| (format!("k{at}").parse().unwrap(), settings(copies))).collect();
-    let ring = Ring::new(RingFacts { keyspaces, format: 6, ..ring.facts().clone() }).unwrap();
+    let ring = Ring::new(RingFacts { keyspaces, ..ring.facts().clone() }).unwrap();
     ring.with_staged(change).unwrap().begin_transfer(false).unwrap()
 }
 
@@ -45,7 +45,6 @@ fn a_join_or_leave_needs_its_own_rack_and_one_more() {
     }
     let ring = begun([3, 0], &["3"], StagedChange::Join { node: node(4) });
     assert_waits(&ring, &[2, 3], &[2, 3], &[]);
-    assert_waits(&Ring::new(RingFacts { format: 5, ..ring.facts().clone() }).unwrap(), &[2], &[2], &[]);
 }
 
 #[test]

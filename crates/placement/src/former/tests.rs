@@ -16,12 +16,12 @@ fn keyspace() -> Name {
     "shop".parse().unwrap()
 }
 
-fn first(nodes: usize, partitions: u32, format: u8) -> Vec<Ring> {
+fn first(nodes: usize, partitions: u32) -> Vec<Ring> {
     let key = RingContextKey { id: 1, secret: Secret::new([1; 32]), retired: None };
     let (cluster, nodes) = (ClusterId(Default::default()), (1..=nodes).map(node).collect());
     let ring = Ring::first(cluster, "test".into(), Partitioner::Murmur3, partitions, nodes, key).unwrap();
     let keyspaces = [(keyspace(), KeyspaceSettings::default())].into();
-    vec![Ring::new(RingFacts { format, keyspaces, ..ring.facts().clone() }).unwrap()]
+    vec![Ring::new(RingFacts { keyspaces, ..ring.facts().clone() }).unwrap()]
 }
 
 /// Adds the rings of a whole transfer, each as it is after it was stored.
@@ -62,7 +62,7 @@ fn needless_pairs(rings: &[Ring], nodes: usize) -> usize {
 
 #[test]
 fn a_ring_knows_exactly_which_nodes_were_a_quorum_since_each_recent_ring() {
-    let mut rings = first(9, 16, 6);
+    let mut rings = first(9, 16);
     carry_out(&mut rings, StagedChange::Join { node: node(10) });
     carry_out(&mut rings, StagedChange::Leave { node: node(2).id });
     carry_out(&mut rings, StagedChange::Move { node: node(3).id, dc: "dc1".into(), rack: "r1".into() });
@@ -73,7 +73,7 @@ fn a_ring_knows_exactly_which_nodes_were_a_quorum_since_each_recent_ring() {
 
 #[test]
 fn merged_pools_overlook_no_quorum_and_still_count_a_rack_once() {
-    let mut rings = first(12, 64, 6);
+    let mut rings = first(12, 64);
     let rack = Vec::from_iter((3..=156).step_by(3).map(|number| node(number).id));
     for old in (3..=144).step_by(3) {
         carry_out(&mut rings, StagedChange::Replace { old: node(old).id, new: node(old + 12) });
@@ -81,15 +81,4 @@ fn merged_pools_overlook_no_quorum_and_still_count_a_rack_once() {
     let pools = &rings.last().unwrap().history().former().pools;
     assert!(pools.len() <= limits::FORMER_SETS_MAX + 48 && pools.iter().any(|(.., nodes)| nodes.len() > 3));
     assert!(can_do_without(&rings, &rack) && needless_pairs(&rings, 12) < 20);
-}
-
-#[test]
-fn a_ring_does_not_claim_to_know_the_moves_before_format_6() {
-    let mut rings = first(3, 16, 5);
-    carry_out(&mut rings, StagedChange::Join { node: node(4) });
-    let last = rings.last().unwrap();
-    assert!(last.history().former().is_empty());
-    let raised = Ring::new(RingFacts { format: 6, ..last.facts().next() }).unwrap().succeeding(last);
-    let known = [1, last.version].map(|since| raised.former_replicas(&keyspace(), None, &ALL, since));
-    assert_eq!(known, [None, Some(Vec::new())]);
 }

@@ -67,7 +67,7 @@ pub fn place(
     Ok(owners.into_iter().map(index_of).collect())
 }
 
-/// The plans of cluster format 6, which keep a change within its rack as far as balance allows. As `place`, for nodes that are
+/// The plans that keep a change within its rack as far as balance allows. As `place`, for nodes that are
 /// sorted by id. None if `place` decides.
 pub(crate) fn within_racks(nodes: &[RingNode], old: OldPlacement<'_>) -> Option<Vec<u16>> {
     racks::within_racks(nodes, old).or_else(|| join::join(nodes, old))

@@ -25,7 +25,7 @@ fn ring_of(nodes: Vec<RingNode>, partitions: u32, rf: u32) -> Ring {
     let key = RingContextKey { id: 1, secret: Secret::new([0xab; 32]), retired: None };
     let ring = Ring::first(ClusterId(id(1).0), "test".into(), Partitioner::Murmur3, partitions, nodes, key).unwrap();
     let keyspaces = [("kv".parse().unwrap(), KeyspaceSettings { rf, ..KeyspaceSettings::default() })].into();
-    Ring::new(RingFacts { keyspaces, format: 6, ..ring.facts().clone() }).unwrap()
+    Ring::new(RingFacts { keyspaces, ..ring.facts().clone() }).unwrap()
 }
 
 fn commit(ring: &Ring, change: StagedChange) -> Result<Ring, TransferError> {
@@ -249,8 +249,6 @@ fn a_replacement_that_does_not_fit_the_transfer_is_refused() {
     assert_eq!(refusal(&ring, node(5, 0, 0)), TransferError::IsMember { name: "n5".into() });
     let replaced = commit(&ring, replace(&old, 6)).unwrap();
     assert_eq!(refusal(&replaced, node(7, 0, 0)), TransferError::NotAMember { node: old.id });
-    let upgrading = Ring::new(RingFacts { format: 5, ..ring.facts().clone() }).unwrap();
-    assert_eq!(commit(&upgrading, replace(&old, 6)), Err(TransferError::UnderWay { begun: ring.version }));
 
     let stored = serde_json::to_string(&RingForm::from(&replaced)).unwrap();
     let damaged = stored.replace(r#""replaced":0"#, r#""replaced":2"#);

@@ -96,8 +96,8 @@ mod tests {
     fn what_is_exported_reads_back_as_json_and_as_the_text_of_a_cell() {
         let pair = Type::tuple(vec![Native::Double.into(), Type::BLOB]).unwrap();
         let fields = vec![
-            Field { name: "at".parse().unwrap(), ty: Native::Timestamp.into() },
-            Field { name: "pair".parse().unwrap(), ty: pair.clone() },
+            Field::new("at".parse().unwrap(), Native::Timestamp.into()),
+            Field::new("pair".parse().unwrap(), pair.clone()),
         ];
         let user = UserType { keyspace: "k".parse().unwrap(), name: "u".parse().unwrap(), fields };
         let by_number = Type::map(Native::Int.into(), Type::list(Type::TEXT).unwrap().freeze()).unwrap();

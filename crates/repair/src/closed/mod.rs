@@ -11,9 +11,8 @@ pub use hashing::{Run, hash_prefix, runs};
 
 use crate::{effect::Effect, heal, limits, node::Node, owners};
 use futures::lock::Mutex;
-use kula_placement::Ring;
 use kula_storage::{ClosedRequest, engine::ClosedTables};
-use kula_types::{Mono, Seal, TableId, Token, TokenSet, TokenSpan};
+use kula_types::{Mono, Seal, TableId, TokenSet, TokenSpan};
 use kula_wire::verbs::{repair::Lag, round::Scope};
 use lag::Effort;
 use std::{
@@ -22,10 +21,6 @@ use std::{
     sync::Arc,
     time::Duration,
 };
-
-/// Before cluster format 6 a member does not store whether it has settled. No round has this id, so any settling replaces
-/// a set that was made under it.
-const UNKNOWN_ROUND: u64 = 0;
 
 #[derive(Default)]
 pub struct ClosedSet {
@@ -72,16 +67,16 @@ impl ClosedSet {
         let of_table = |(id, tokens): (TableId, &TokenSet)| {
             let table = schema.table(id).filter(|table| owners::is_replicated(&ring, table))?;
             let seals = tokens.spans().iter().flat_map(|span| table.seals_over(*span));
-            Some((id, seals.filter(|(_, seal)| is_compared_closed(&ring, *seal)).map(|(_, seal)| seal.agreed()).min()?))
+            Some((id, seals.filter(|(_, seal)| is_compared_closed(*seal)).map(|(_, seal)| seal.agreed()).min()?))
         };
         self.scope.borrow().iter().filter_map(of_table).collect()
     }
 }
 
 /// Whether a round compares tokens with this seal in a closed set. After an accepted loss it compares all their data, of which
-/// the ordinary hash trees know most. Earlier releases also do so before the first seal.
-pub fn is_compared_closed(ring: &Ring, seal: Seal) -> bool {
-    if seal.sealed.is_some() { ring.has_epochs() && seal.agreed().is_some() } else { ring.forgets_history() }
+/// the ordinary hash trees know most.
+pub fn is_compared_closed(seal: Seal) -> bool {
+    seal.sealed.is_none() || seal.agreed().is_some()
 }
 
 /// The closed set that has the first of these tokens, and the part of them that it covers. Tokens outside all rounds
@@ -90,23 +85,11 @@ fn find(node: &Node, table: TableId, tokens: TokenSpan) -> (Rc<ClosedSet>, Token
     let (now, mut sets) = (node.now.get(), node.closed.borrow_mut());
     let found = sets.find(now, table, tokens).or_else(|| {
         // A member that restarts after its own comparisons is asked by its peers, and not by the leader.
-        let (round, scope) = running_round(node, table, tokens.first)?;
+        let (round, scope) = node.seal.round_of(table, tokens.first)?;
         sets.cover(now, round, &scope);
         sets.find(now, table, tokens)
     });
     found.unwrap_or_else(|| (Rc::default(), tokens))
-}
-
-/// The id of the round that compares a token, and this node's part of its scope.
-fn running_round(node: &Node, table: TableId, token: Token) -> Option<(u64, Scope)> {
-    let (schema, progress) = (node.schema(), node.progress.borrow());
-    if node.ring().forgets_history() {
-        let joined = progress.joined.iter().rfind(|it| it.intact.of(table).is_some_and(|own| own.contains(token)))?;
-        return Some((joined.round.id, joined.intact.clone()));
-    }
-    let is_fenced = |seal: Seal| seal.sealed < seal.fenced;
-    let fenced = Vec::from_iter(schema.tables().filter(|it| is_fenced(it.highest_seal())).map(|it| it.id));
-    fenced.contains(&table).then(|| (UNKNOWN_ROUND, Scope::new(fenced, TokenSet::all())))
 }
 
 impl ClosedSets {

@@ -133,7 +133,7 @@ impl Exchange<'_> {
         let (node, id) = (self.local.node, self.local.scope.table);
         let is_bucket =
             || node.schema().table(id).is_none_or(|table| !table.takes_timestamps() && table.clustering.is_empty());
-        let is_whole = self.walk.whole_transfers > 0 || self.local.sealed().is_none() || !node.ring().compares_recent();
+        let is_whole = self.walk.whole_transfers > 0 || self.local.sealed().is_none();
         if is_whole || is_bucket() { Data::All } else { Data::Recent { since: None } }
     }
 

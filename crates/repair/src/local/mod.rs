@@ -174,12 +174,9 @@ impl<'a> Local<'a> {
         Some(Recent { sealed: self.scope.seal.agreed()?, since })
     }
 
-    /// Whether the runs of a closed set stand for the chunks of these rows. Earlier releases cut chunks by size.
+    /// Whether the runs of a closed set stand for the chunks of these rows.
     pub fn has_runs(&self, rows: &Rows, chunk_bytes: u32) -> bool {
-        self.data == Data::Unsealed
-            && chunk_bytes > limits::CHUNK_BYTES_SMALL
-            && rows.to.is_none()
-            && self.node.ring().forgets_history()
+        self.data == Data::Unsealed && chunk_bytes > limits::CHUNK_BYTES_SMALL && rows.to.is_none()
     }
 
     /// The floor of the table's latest truncate.
@@ -195,7 +192,7 @@ impl<'a> Local<'a> {
             .schema()
             .table(self.scope.table)
             .is_some_and(|table| table.takes_timestamps() && self.scope.seal.sealed.is_some());
-        Local { is_unpurged: takes_late_writes && self.node.ring().has_epochs(), data, ..self }
+        Local { is_unpurged: takes_late_writes, data, ..self }
     }
 
     /// Passes the digests of the rows to `visit` in order, until it breaks. The floor and the static row come first, at the

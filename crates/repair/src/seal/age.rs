@@ -30,8 +30,7 @@ pub struct SealAge {
 }
 
 impl Watch {
-    pub fn age_of<'a>(mut self, ring: &Ring, schema: &Schema, tables: impl Iterator<Item = &'a Arc<Table>>) -> SealAge {
-        self.interval = self.interval.filter(|_| ring.format >= limits::SEAL_FORMAT_MIN);
+    pub fn age_of<'a>(self, ring: &Ring, schema: &Schema, tables: impl Iterator<Item = &'a Arc<Table>>) -> SealAge {
         let has_replicas = |table: &Table| ring.settings(&table.keyspace).is_some_and(|it| ring.rf_effective(it) > 0);
         // A recent seal of any table shows that rounds run, so a node that has just started judges as the others do.
         let long_running = Watch { running: Duration::MAX, ..self };
@@ -39,7 +38,7 @@ impl Watch {
         let judge = if newest.any(|it| !long_running.is_overdue(self.since(it.date))) { long_running } else { self };
         // Thousands of tables share a few histories, and a share costs a walk over the ring.
         let (mut found, mut shares) = (SealAge::default(), Map::default());
-        for table in tables.filter(|table| is_in_rounds(ring, schema, table) && has_replicas(table)) {
+        for table in tables.filter(|table| is_in_rounds(ring, table) && has_replicas(table)) {
             let (newest, oldest) = (table.highest_seal().sealed, self.age(table, &table.seal));
             let is_held = |seal: &Seal| seal.sealed < newest || judge.is_overdue(self.age(table, seal));
             found.oldest = found.oldest.max(oldest);

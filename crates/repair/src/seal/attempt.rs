@@ -6,7 +6,7 @@
 use super::{
     holds,
     leader::{Job, Purpose},
-    member, rules, whole, without,
+    member, rules, without,
 };
 use crate::{CompareError, limits, node::Node};
 use futures::{
@@ -17,7 +17,7 @@ use futures::{
 use kula_types::{Mono, NodeId};
 use kula_wire::verbs::{
     round::{Cause, Done, Hold, NotDone, Round, Scope, Step, TakeStep},
-    seal::{self, Blocker},
+    seal::Blocker,
 };
 use std::{collections::BTreeMap, time::Duration};
 
@@ -25,7 +25,6 @@ pub struct Attempt<'a> {
     pub node: &'a Node,
     pub round: Round,
     pub purpose: Purpose,
-    pub needs_all: bool,
     /// The members that have done all steps so far.
     pub members: Vec<NodeId>,
     /// The tokens that have left only because an owner was slow.
@@ -41,21 +40,14 @@ pub struct Attempt<'a> {
 /// The attempt seals nothing. The causes are reported already.
 pub struct Ended;
 
-#[derive(Clone, Copy)]
-enum Order {
-    Ranges(Step),
-    Whole(seal::Step),
-}
-
 impl<'a> Attempt<'a> {
-    pub fn new(node: &'a Node, Job { number, round, purpose, needs_all }: Job, interval: Duration) -> Attempt<'a> {
+    pub fn new(node: &'a Node, Job { number, round, purpose }: Job, interval: Duration) -> Attempt<'a> {
         let mut members: Vec<NodeId> = node.ring().nodes.iter().map(|member| member.id).collect();
-        members.retain(|member| needs_all || node.is_present(*member));
+        members.retain(|member| node.is_present(*member));
         Attempt {
             node,
             round,
             purpose,
-            needs_all,
             members,
             left_behind: Scope::default(),
             links: node.links.borrow().clone(),
@@ -65,27 +57,19 @@ impl<'a> Attempt<'a> {
         }
     }
 
-    pub async fn on_all(&mut self, step: Step) -> Result<(), Ended> {
-        self.carry_out(if self.needs_all { Order::Whole(whole::step_for(step)) } else { Order::Ranges(step) }).await
-    }
-
-    pub async fn on_whole(&mut self, step: seal::Step) -> Result<(), Ended> {
-        self.carry_out(Order::Whole(step)).await
-    }
-
     /// Asks each member until it has done the step or has left.
-    async fn carry_out(&mut self, order: Order) -> Result<(), Ended> {
+    pub async fn on_all(&mut self, step: Step) -> Result<(), Ended> {
         let (node, began, poll) = (self.node, self.node.now.get(), limits::TICK);
         // Comparisons take long in a healthy cluster too, and members name the tokens that they have finished.
-        let is_comparison = matches!(order, Order::Ranges(Step::Compare { .. }));
+        let is_comparison = matches!(step, Step::Compare { .. });
         let patience = rules::patience(self.interval)
             + if is_comparison { self.interval.max(limits::PATIENCE_MIN) + 2 * poll } else { Duration::ZERO };
         let mut pending: BTreeMap<NodeId, Blocker> = self.members.iter().map(|it| (*it, Blocker::Busy)).collect();
-        if matches!(order, Order::Ranges(Step::SettleVotes | Step::Compare { .. })) {
+        if matches!(step, Step::SettleVotes | Step::Compare { .. }) {
             // Only owners have a part in these steps.
             pending.retain(|member, _| !node.layout().owned(&node.schema(), &self.round.scope, *member).is_empty());
         }
-        let mut asked: FuturesUnordered<_> = pending.keys().map(|it| self.ask(*it, order, None)).collect();
+        let mut asked: FuturesUnordered<_> = pending.keys().map(|it| self.ask(*it, step, None)).collect();
         let mut timer = Box::pin(node.sleep(poll));
         while !pending.is_empty() && !self.round.scope.is_empty() {
             match select(asked.next(), timer.as_mut()).await {
@@ -93,14 +77,14 @@ impl<'a> Attempt<'a> {
                 Either::Left((Some((member, answer)), _)) => match self.take(member, answer)? {
                     Some(blocker) => {
                         pending.insert(member, blocker);
-                        asked.push(self.ask(member, order, Some(node.now.get().since(began))));
+                        asked.push(self.ask(member, step, Some(node.now.get().since(began))));
                     }
                     None => drop(pending.remove(&member)),
                 },
                 Either::Left((None, _)) => return Err(Ended),
                 Either::Right(_) => {
                     timer.set(node.sleep(poll));
-                    if node.now.get().since(began) >= patience && !self.needs_all {
+                    if node.now.get().since(began) >= patience {
                         self.leave_behind(&pending)?;
                     }
                     self.review()?;
@@ -119,24 +103,23 @@ impl<'a> Attempt<'a> {
     fn ask(
         &self,
         member: NodeId,
-        mut order: Order,
+        mut step: Step,
         waited: Option<Duration>,
     ) -> impl Future<Output = (NodeId, Result<Done, NotDone>)> + use<'a> {
         let (node, round) = (self.node, self.round.clone());
 
         let pause = waited.map_or(Duration::ZERO, |waited| (waited / 4).clamp(limits::RETRY, limits::SEAL_POLL_MAX));
-        if let Order::Ranges(Step::Settle { joining }) = &mut order {
+        if let Step::Settle { joining } = &mut step {
             *joining = self.processes.get(&member).copied().filter(|_| self.purpose != Purpose::Resume);
         }
-        if let Order::Ranges(Step::Compare { in_parts }) = &mut order {
+        if let Step::Compare { in_parts } = &mut step {
             *in_parts = waited >= Some(self.interval.max(limits::PATIENCE_MIN));
         }
         async move {
             node.sleep(pause).await;
-            let answer = match order {
-                Order::Whole(step) => whole::ask(node, member, step).await,
-                Order::Ranges(step) if member == node.me => member::take_step(node, TakeStep { round, step }).await,
-                Order::Ranges(step) => match node.ask(member, &TakeStep { round, step }).await {
+            let answer = match member == node.me {
+                true => member::take_step(node, TakeStep { round, step }).await,
+                false => match node.ask(member, &TakeStep { round, step }).await {
                     Ok(received) => received.answer,
                     Err(CompareError::Unreachable) => Err(Blocker::Unreachable.into()),
                     Err(_) => Err(Blocker::Busy.into()),
@@ -159,12 +142,11 @@ impl<'a> Attempt<'a> {
                 self.dismiss(member, Blocker::DateAhead)
             }
             Err(NotDone::Outbid(horizon)) => {
-                let mut leading = self.node.leading.borrow_mut();
+                let mut leading = self.node.seal.leading.borrow_mut();
                 leading.note_taken(horizon);
                 leading.has_news = true;
                 return Err(Ended);
             }
-            Err(NotDone::Blocked(by)) if self.needs_all => return Ok(Some(by)),
             // The leader's clock dates the end of the round, from which the grace counts.
             Err(NotDone::Blocked(by @ Blocker::DateAhead)) if member == self.node.me => {
                 return Err(self.fail(by.into()));
@@ -202,17 +184,15 @@ impl<'a> Attempt<'a> {
     /// Applies the present ring, schema and links to the scope, and says whether the attempt can go on.
     pub fn review(&mut self) -> Result<(), Ended> {
         let (node, schema) = (self.node, self.node.schema());
-        if !self.needs_all {
-            self.members.retain(|member| node.is_present(*member));
-            self.round.scope = rules::awaiting(&schema, &self.round.scope, self.round.horizon, |seal| seal.sealed);
-            self.hold(holds::standing(node, &self.round.scope, |member| self.members.contains(&member)));
-            let scope = node.layout().changed_since(&schema, &self.round.scope, self.round.ring_version);
-            self.hold(vec![Hold { member: node.me, cause: Cause::Moving, scope }]);
-            if !rules::is_majority(&node.ring(), |member| self.members.contains(&member)) {
-                return Err(self.fail(Cause::NoMajority));
-            }
+        self.members.retain(|member| node.is_present(*member));
+        self.round.scope = rules::awaiting(&schema, &self.round.scope, self.round.horizon, |seal| seal.sealed);
+        self.hold(holds::standing(node, &self.round.scope, |member| self.members.contains(&member)));
+        let scope = node.layout().changed_since(&schema, &self.round.scope, self.round.ring_version);
+        self.hold(vec![Hold { member: node.me, cause: Cause::Moving, scope }]);
+        if !rules::is_majority(&node.ring(), |member| self.members.contains(&member)) {
+            return Err(self.fail(Cause::NoMajority));
         }
-        node.leading.borrow_mut().narrow(self.number, &self.round.scope);
+        node.seal.leading.borrow_mut().narrow(self.number, &self.round.scope);
         if self.round.scope.is_empty() { Err(Ended) } else { Ok(()) }
     }
 
@@ -222,15 +202,15 @@ impl<'a> Attempt<'a> {
         holds.retain(|hold| !hold.scope.is_empty());
         for hold in holds {
             if hold.cause == Blocker::MayHaveLostData.into() {
-                let mut leading = self.node.leading.borrow_mut();
+                let mut leading = self.node.seal.leading.borrow_mut();
                 leading.has_news |= leading.spent.add(self.round.horizon, &hold.scope);
             }
             self.round.scope = self.round.scope.without(&hold.scope);
             // These tokens can never be sealed under this id.
             let is_void =
                 matches!(hold.cause, Cause::Moving | Cause::Step(Blocker::MayHaveLostData | Blocker::OtherRound));
-            let needs_new_id = is_void && self.node.progress.borrow_mut().give_up(self.round.id, &hold.scope);
-            self.node.leading.borrow_mut().has_news |= needs_new_id;
+            let needs_new_id = is_void && self.node.seal.progress.borrow_mut().give_up(self.round.id, &hold.scope);
+            self.node.seal.leading.borrow_mut().has_news |= needs_new_id;
             self.report(hold);
         }
     }
@@ -241,7 +221,7 @@ impl<'a> Attempt<'a> {
 
     /// Ends the attempt for a cause that lies with this node, so that another member should lead for a while.
     pub fn fail(&self, cause: Cause) -> Ended {
-        self.node.leading.borrow_mut().unfit_until = self.node.now.get().after(self.interval);
+        self.node.seal.leading.borrow_mut().unfit_until = self.node.now.get().after(self.interval);
         self.report(Hold { member: self.node.me, cause, scope: self.round.scope.clone() });
         Ended
     }

@@ -4,7 +4,6 @@
 //! request, so the machine runs them as tasks. The pairs are those of the present ring: the round itself leaves out the tokens
 //! whose owners have changed, or have lost data.
 
-use super::{compared::Compared, whole};
 use crate::{
     CompareError,
     closed::ClosedSet,
@@ -16,7 +15,7 @@ use futures::future::join_all;
 use kula_placement::Ring;
 use kula_storage::{RepairRequest, Steer, UnsealedRequest};
 use kula_types::{Horizon, Mono, NodeId, TableId, Token, TokenSet, TokenSpan};
-use kula_wire::verbs::{repair::Lag, round::Scope, seal::SealRound};
+use kula_wire::verbs::{repair::Lag, round::Scope};
 use serde::{Deserialize, Serialize};
 use std::{
     cell::{Cell, RefCell},
@@ -31,7 +30,7 @@ pub struct Left {
     pub has_failed: bool,
 }
 
-/// The comparisons in `round.state` from cluster format 6 on. Earlier formats have `Compared`.
+/// The comparisons in `round.state`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stored(Vec<StoredPart>);
 
@@ -61,8 +60,6 @@ pub struct Comparisons {
 pub struct Part {
     round: u64,
     scope: Scope,
-    /// The round as its leader has sent it, if it is one from before cluster format 6.
-    whole: Option<SealRound>,
     steer: Cell<Steer>,
     /// The peers with which something is left.
     pairs: RefCell<BTreeMap<NodeId, Pair>>,
@@ -96,9 +93,9 @@ pub enum Job {
 
 /// Flushes before a horizon is opened. The next round would read an SSTable again that has writes of both epochs.
 pub async fn prepare(node: &Node, horizon: Horizon) {
-    let is_new = node.comparisons.borrow_mut().prepared.replace(horizon.epoch) != Some(horizon.epoch);
+    let is_new = node.seal.comparisons.borrow_mut().prepared.replace(horizon.epoch) != Some(horizon.epoch);
     let is_open = node.schema().tables().any(|table| table.highest_seal().epoch() >= horizon.epoch);
-    if is_new && !is_open && node.ring().has_epochs() && !node.peers().is_empty() {
+    if is_new && !is_open && !node.peers().is_empty() {
         let interval = node.config.seal_every.unwrap_or_default();
         node.within(limits::CLOSING_MAX.min(interval / limits::BEHIND_SHARE), heal::flush(node)).await;
     }
@@ -116,28 +113,16 @@ pub fn confirmed(node: &Node, round: u64, scope: &Scope) {
 
 /// Ends and forgets the comparisons of all other rounds.
 pub fn retain(node: &Node, keeps: impl Fn(u64) -> bool) {
-    node.comparisons
+    node.seal
+        .comparisons
         .borrow_mut()
         .parts
         .extract_if(.., |part| !keeps(part.round))
         .for_each(|part| part.steer.set(Steer::Cancel));
-    let mut stored = std::mem::take(&mut node.progress.borrow_mut().comparisons);
+    let mut stored = std::mem::take(&mut node.seal.progress.borrow_mut().comparisons);
     stored.0.retain(|part| keeps(part.round));
-    node.progress.borrow_mut().comparisons = stored;
-    node.progress.borrow_mut().compared.take_if(|compared| !keeps(whole::id_of(compared.horizon)));
+    node.seal.progress.borrow_mut().comparisons = stored;
     node.closed.borrow_mut().retain(keeps);
-}
-
-/// Makes the only part of a round from before cluster format 6, with what the last process has left of it. After a loss of
-/// data the leader ends that round, whatever is compared.
-pub fn take_up_whole(node: &Node, whole: SealRound) {
-    let (round, parts) = (whole::id_of(whole.horizon), &mut node.comparisons.borrow_mut().parts);
-    if parts.iter().all(|part| part.round != round) {
-        let scope = Scope::new(whole.tables.clone(), TokenSet::all());
-        let stored = node.progress.borrow().compared.clone().filter(|stored| stored.horizon == whole.horizon);
-        let rests = stored.unwrap_or_else(|| Compared::nothing(&whole, led_peers(node, &scope))).rests(&whole);
-        parts.push(Rc::new(Part { whole: Some(whole), ..Part::of(StoredPart { round, scope, rests }) }));
-    }
 }
 
 pub fn lag(node: &Node) -> Option<Lag> {
@@ -146,7 +131,7 @@ pub fn lag(node: &Node) -> Option<Lag> {
 
 /// The part of this scope that is not compared yet. Its passes begin, or go on.
 pub fn left(node: &Node, round: u64, scope: &Scope) -> Vec<Left> {
-    let (now, mut comparisons) = (node.now.get(), node.comparisons.borrow_mut());
+    let (now, mut comparisons) = (node.now.get(), node.seal.comparisons.borrow_mut());
     // A member that leads no pass closes its set now too, because the sets differ by the writes between their moments.
     comparisons.to_close.extend(node.closed.borrow_mut().begin(now, round, scope));
     comparisons.cover(node, round, scope);
@@ -183,7 +168,7 @@ fn shared(node: &Node, peer: NodeId, scope: &Scope) -> Scope {
 
 /// The job that must begin now. It counts as running from then on.
 pub fn next(node: &Node) -> Option<Job> {
-    let mut comparisons = node.comparisons.borrow_mut();
+    let mut comparisons = node.seal.comparisons.borrow_mut();
     if let Some(set) = comparisons.to_close.pop() {
         return Some(Job::Close(set));
     }
@@ -198,19 +183,14 @@ pub fn next(node: &Node) -> Option<Job> {
 
 /// Stores the progress of long comparisons, and counts their work. Must precede the report of the bytes that were read.
 pub fn tick(node: &Node) {
-    let (now, Comparisons { parts, store_at, .. }) = (node.now.get(), &mut *node.comparisons.borrow_mut());
+    let (now, Comparisons { parts, store_at, .. }) = (node.now.get(), &mut *node.seal.comparisons.borrow_mut());
     let running = Vec::from_iter(parts.iter().filter(|part| part.running() > 0).map(|part| part.round));
     node.closed.borrow_mut().tick(node, |round| running.contains(&round));
     if store_at.take_if(|at| *at <= now).is_some() {
-        let mut stored = node.progress.borrow().comparisons.clone();
+        let mut stored = node.seal.progress.borrow().comparisons.clone();
         stored.0.retain(|stored| parts.iter().all(|part| part.round != stored.round));
-        for part in parts.iter() {
-            match &part.whole {
-                Some(whole) => node.progress.borrow_mut().compared = Some(Compared::of(whole, &part.stored().rests)),
-                None => stored.0.push(part.stored()),
-            }
-        }
-        node.progress.borrow_mut().comparisons = stored;
+        stored.0.extend(parts.iter().map(|part| part.stored()));
+        node.seal.progress.borrow_mut().comparisons = stored;
         node.store_progress();
     }
     if !running.is_empty() {
@@ -222,7 +202,7 @@ impl Comparisons {
     /// Takes up the parts that the last process has left, and makes one for the tokens that are in none.
     fn cover(&mut self, node: &Node, round: u64, scope: &Scope) {
         if self.parts.iter().all(|part| part.round != round) {
-            let Stored(stored) = &node.progress.borrow().comparisons;
+            let Stored(stored) = &node.seal.progress.borrow().comparisons;
             self.parts.extend(stored.iter().filter(|part| part.round == round).cloned().map(Part::of).map(Rc::new));
         }
         let known = self.parts.iter().filter(|part| part.round == round);
@@ -238,7 +218,7 @@ impl Comparisons {
 impl Part {
     fn of(StoredPart { round, scope, rests }: StoredPart) -> Part {
         let pairs = rests.into_iter().map(|(peer, rest)| (peer, Pair { rest, pass: None, state: State::Idle }));
-        Part { round, scope, whole: None, steer: Cell::new(Steer::Resume), pairs: RefCell::new(pairs.collect()) }
+        Part { round, scope, steer: Cell::new(Steer::Resume), pairs: RefCell::new(pairs.collect()) }
     }
 
     fn stored(&self) -> StoredPart {
@@ -279,8 +259,8 @@ impl Part {
         let Some(mut pass) = self.pairs.borrow_mut().get_mut(&peer).map(resume) else { return };
         let report = &|rest| _ = self.pairs.borrow_mut().entry(peer).and_modify(|pair| pair.rest = rest);
         let reported = node.now.clone();
-        let (scope, steer, keeps_order) = (&self.scope, &self.steer, self.whole.is_some());
-        let outcome = pass.run_in(node, &InRound { scope, keeps_order, steer, report, reported }).await;
+        let (scope, steer) = (&self.scope, &self.steer);
+        let outcome = pass.run_in(node, &InRound { scope, steer, report, reported }).await;
         let (now, rest) = (node.now.get(), pass.rest());
         let state = match outcome {
             _ if rest.is_empty() => return drop(self.pairs.borrow_mut().remove(&peer)),

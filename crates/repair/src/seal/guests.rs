@@ -2,7 +2,6 @@
 
 use crate::{effect::Effect, node::Node};
 use kula_actor::Reply;
-use kula_catalog::{Command, Submit};
 use kula_handoff::Hinted;
 use kula_placement::{KeyspaceSettings, Mode, Ring};
 use kula_schema::{Schema, Table};
@@ -11,34 +10,12 @@ use kula_wire::verbs::{round::Scope, seal::Blocker};
 
 /// The tokens whose fence waits for the word of every member. Elsewhere a guest that misses the fence gets a new epoch.
 pub fn needs_words(ring: &Ring, schema: &Schema, table: &Table) -> TokenSet {
-    // The first change in cluster format 6 notes the guests without a mark. It may be this very fence.
-    let knows_upgrade = schema.eras().is_some();
-    // From format 7 on every guest can be renewed, and a table that takes writes at `ANY` says so.
-    if is_strict(ring, table) && knows_upgrade && (table.outlasts_late_guests() || ring.compares_recent()) {
-        table.awaiting_guests()
-    } else {
-        TokenSet::all()
-    }
+    // The change that starts the schema's eras notes the guests without a mark. It may be this very fence.
+    if is_strict(ring, table) && schema.eras().is_some() { table.awaiting_guests() } else { TokenSet::all() }
 }
 
 fn is_strict(ring: &Ring, table: &Table) -> bool {
     ring.settings(&table.keyspace).is_some_and(|settings| settings.mode == Mode::Strict)
-}
-
-/// Has the first round of cluster format 7 wait for the guests that this node keeps now. Their tables may not say that they
-/// take writes at `ANY`, and those with dots have no mark.
-pub fn announce_before_upgrade(node: &Node) {
-    let (ring, schema) = (node.ring(), node.schema());
-    if !ring.forgets_history() || ring.compares_recent() {
-        return;
-    }
-    let is_unaware =
-        |table: &Table| is_strict(&ring, table) && !table.outlasts_late_guests() && !table.awaiting_guests().is_all();
-    let tables = Vec::from_iter(schema.tables().filter(|table| is_unaware(table)).map(|table| table.id));
-    if !tables.is_empty() {
-        let command = Command::AwaitGuests { tables, is_for_good: false };
-        node.effect(Effect::AdvanceSeals(Box::new(Submit { command, reply: Reply::ignored() })));
-    }
 }
 
 /// The parts of the scope for which this node cannot give its word, each with the node that it owes writes. Every hint

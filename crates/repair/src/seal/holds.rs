@@ -47,7 +47,7 @@ fn is_standing(hold: &Hold) -> bool {
 pub fn renew_standing(node: &Node, all: &Scope) -> Vec<Hold> {
     let (holds, ring) = (standing_now(node, all), node.ring());
     holds.iter().for_each(|hold| note_if_new(node, hold.member, hold.cause));
-    let (known, attempted) = (&mut node.leading.borrow_mut().holds, super::without(all, &holds));
+    let (known, attempted) = (&mut node.seal.leading.borrow_mut().holds, super::without(all, &holds));
     known.retain_mut(|(of, hold)| {
         // Only words are asked for while an owner is away, so no attempt would replace any other hold there.
         let is_word = matches!(hold.cause, Cause::NoWord | Cause::Step(Blocker::Hints { .. }));
@@ -61,18 +61,18 @@ pub fn renew_standing(node: &Node, all: &Scope) -> Vec<Hold> {
 pub fn record(node: &Node, attempt: u64, hold: Hold) {
     if !hold.scope.is_empty() {
         note_if_new(node, hold.member, hold.cause);
-        node.leading.borrow_mut().holds.push((attempt, hold));
+        node.seal.leading.borrow_mut().holds.push((attempt, hold));
     }
 }
 
 /// Sets the members that an attempt waits for, and logs the first one.
 pub fn note_waits(node: &Node, attempt: u64, waits: &BTreeMap<NodeId, Blocker>) {
     waits.iter().take(1).for_each(|(member, by)| note_if_new(node, *member, Cause::Step(*by)));
-    node.leading.borrow_mut().running.entry(attempt).and_modify(|running| running.waits = waits.clone());
+    node.seal.leading.borrow_mut().running.entry(attempt).and_modify(|running| running.waits = waits.clone());
 }
 
 fn note_if_new(node: &Node, member: NodeId, cause: Cause) {
-    let leading = node.leading.borrow();
+    let leading = node.seal.leading.borrow();
     let waits =
         leading.running.values().filter_map(|it| it.waits.first_key_value()).map(|(it, by)| (*it, Cause::Step(*by)));
     if leading.holds.iter().map(|(_, hold)| (hold.member, hold.cause)).chain(waits).all(|it| it != (member, cause)) {
@@ -87,9 +87,6 @@ fn note_if_new(node: &Node, member: NodeId, cause: Cause) {
 /// The account of the leader, or this node's own if no member is able to lead. None if the leader gives none.
 pub async fn of_leader(node: &Node, about: Option<(TableId, Token)>) -> Option<Holds> {
     let ring = node.ring();
-    if !ring.forgets_history() {
-        return (super::leader(&ring) == Some(node.me)).then(|| own(node, about));
-    }
     match plan::first_able(node, ring.nodes.iter().map(|member| member.id), limits::TICK)
         .await
         .filter(|leader| *leader != node.me)
@@ -102,15 +99,15 @@ pub async fn of_leader(node: &Node, about: Option<(TableId, Token)>) -> Option<H
 }
 
 pub fn own(node: &Node, about: Option<(TableId, Token)>) -> Holds {
-    let (ring, schema, leading) = (node.ring(), node.schema(), node.leading.borrow());
-    let (all, needs_all) = (rules::everything(&ring, &schema), !ring.forgets_history());
-    let mut holds = if needs_all { Vec::new() } else { standing_now(node, &all) };
-    let recorded = leading.holds.iter().filter(|(of, hold)| *of != OF_PLAN && (needs_all || !is_standing(hold)));
+    let (ring, schema, leading) = (node.ring(), node.schema(), node.seal.leading.borrow());
+    let all = rules::everything(&ring, &schema);
+    let mut holds = standing_now(node, &all);
+    let recorded = leading.holds.iter().filter(|(of, hold)| *of != OF_PLAN && !is_standing(hold));
     holds.extend(recorded.map(|(_, hold)| hold.clone()));
     for running in leading.running.values() {
         let hold = |(member, by): (&NodeId, &Blocker)| {
             let own = of_owner(node, &running.scope, *member, *by);
-            if needs_all || own.scope.is_empty() { Hold { scope: running.scope.clone(), ..own } } else { own }
+            if own.scope.is_empty() { Hold { scope: running.scope.clone(), ..own } } else { own }
         };
         holds.extend(running.waits.iter().map(hold));
     }

@@ -11,7 +11,7 @@ use kula_fault::{Mutant, planted};
 use kula_types::{NodeId, Seal};
 use kula_wire::verbs::{
     round::{Cause, Hold, Round, Scope, Step},
-    seal::{self, Blocker},
+    seal::Blocker,
 };
 use std::{pin::pin, time::Duration};
 
@@ -20,8 +20,6 @@ pub struct Job {
     pub number: u64,
     pub round: Round,
     pub purpose: Purpose,
-    /// Whether the round is one of the formats before 6, which needs every member.
-    pub needs_all: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -40,8 +38,8 @@ pub enum Purpose {
 
 impl Job {
     pub fn new(node: &Node, round: Round, purpose: Purpose) -> Job {
-        let number = node.leading.borrow_mut().begin(&round, purpose, node.now.get());
-        Job { number, round, purpose, needs_all: !node.ring().forgets_history() }
+        let number = node.seal.leading.borrow_mut().begin(&round, purpose, node.now.get());
+        Job { number, round, purpose }
     }
 
     pub async fn run(self, node: &Node, interval: Duration) {
@@ -58,11 +56,7 @@ impl Job {
             }
             Purpose::Open { .. } | Purpose::TakeUp | Purpose::Resume => run_steps(&mut attempt).await.is_ok(),
         };
-        if attempt.needs_all {
-            // The file may keep a round that has failed. A repetition finds the same cause, or is safe without it.
-            node.progress.borrow_mut().led = None;
-        }
-        node.leading.borrow_mut().end(number, &scope, is_sealed, node.now.get());
+        node.seal.leading.borrow_mut().end(number, &scope, is_sealed, node.now.get());
     }
 }
 
@@ -72,9 +66,7 @@ async fn run_steps(attempt: &mut Attempt<'_>) -> Result<(), Ended> {
         return seal(attempt).await;
     }
     attempt.on_all(Step::DrainRequests).await?;
-    if attempt.node.ring().has_epochs() {
-        attempt.on_all(Step::SettleVotes).await?;
-    }
+    attempt.on_all(Step::SettleVotes).await?;
     await_guests(attempt).await?;
     fence(attempt).await?;
     settle(attempt).await?;
@@ -87,15 +79,12 @@ async fn run_steps(attempt: &mut Attempt<'_>) -> Result<(), Ended> {
 async fn open(attempt: &mut Attempt<'_>) -> Result<(), Ended> {
     let (node, horizon) = (attempt.node, attempt.round.horizon);
     let Purpose::Open { known_epoch } = attempt.purpose else {
-        return if attempt.needs_all { Ok(()) } else { attempt.on_all(Step::Check).await };
+        return attempt.on_all(Step::Check).await;
     };
-    let proposer = node.leading.borrow().proposer;
+    let proposer = node.seal.leading.borrow().proposer;
     attempt.on_all(Step::Propose { proposer, known_epoch }).await?;
-    if attempt.needs_all {
-        node.store_progress();
-    }
     // The epoch is used up even if the outcome of its publication stays unknown.
-    node.leading.borrow_mut().note_taken(horizon);
+    node.seal.leading.borrow_mut().note_taken(horizon);
     // The ranges of a member that is always slow are opened too, so that an attempt of their own takes them up.
     let scope = attempt.round.scope.union(&attempt.left_behind);
     publish(attempt, &scope, Seal { opened: Some(horizon), ..Seal::default() }, None, false).await
@@ -103,12 +92,6 @@ async fn open(attempt: &mut Attempt<'_>) -> Result<(), Ended> {
 
 /// Gives the present members a while to deliver their guests, and holds the tokens whose fence still lacks a needed word.
 async fn await_guests(attempt: &mut Attempt<'_>) -> Result<(), Ended> {
-    if attempt.needs_all {
-        // A hint may hold the record of a batch, and a batch that is carried out may leave hints.
-        attempt.on_whole(seal::Step::DrainHints).await?;
-        attempt.on_whole(seal::Step::DrainBatches).await?;
-        return attempt.on_whole(seal::Step::DrainHints).await;
-    }
     let (node, horizon, scope) = (attempt.node, attempt.round.horizon, unfenced(attempt));
     let until = node.now.get().after((attempt.interval / 4).clamp(limits::TICK, limits::SEAL_STEP_MAX));
     let lacking = || -> Vec<NodeId> {
@@ -132,7 +115,7 @@ async fn collect_words(attempt: &mut Attempt<'_>) {
     let reasons = words::collect(node, &attempt.members, horizon, &attempt.round.scope).await;
     words::share(node, &attempt.members, horizon).await;
     hold_for_words(attempt, &reasons);
-    node.leading.borrow_mut().has_news |= !attempt.round.scope.is_empty();
+    node.seal.leading.borrow_mut().has_news |= !attempt.round.scope.is_empty();
 }
 
 /// `reasons` say why members withhold their words, as far as they have answered.
@@ -154,7 +137,7 @@ fn unfenced(attempt: &Attempt<'_>) -> Scope {
 /// Tables that are fenced without some word are marked, so that their owners take the guests that come late.
 async fn fence(attempt: &Attempt<'_>) -> Result<(), Ended> {
     let (horizon, scope) = (attempt.round.horizon, unfenced(attempt));
-    let missing = if attempt.needs_all { Vec::new() } else { words::missing(attempt.node, horizon, &scope) };
+    let missing = words::missing(attempt.node, horizon, &scope);
     let (heard, seal) = (without(&scope, &missing), Seal { fenced: Some(horizon), ..Seal::default() });
     publish(attempt, &scope.without(&heard), seal, None, true).await?;
     publish(attempt, &heard, seal, None, false).await
@@ -165,15 +148,12 @@ async fn settle(attempt: &mut Attempt<'_>) -> Result<(), Ended> {
     let before = attempt.round.scope.clone();
     let outcome = attempt.on_all(Step::Settle { joining: None }).await;
     if attempt.purpose != Purpose::Resume {
-        attempt.node.progress.borrow_mut().give_up(attempt.round.id, &before.without(&attempt.round.scope));
+        attempt.node.seal.progress.borrow_mut().give_up(attempt.round.id, &before.without(&attempt.round.scope));
     }
     outcome
 }
 
 async fn list_batches(attempt: &mut Attempt<'_>) -> Result<(), Ended> {
-    if attempt.needs_all {
-        return Ok(());
-    }
     let listing = batches::list(attempt.node, attempt.round.horizon, &attempt.round.scope, &attempt.members).await;
     let cause = Blocker::Batches.into();
     attempt.hold(listing.held.into_iter().map(|(member, scope)| Hold { member, cause, scope }).collect());
@@ -188,11 +168,7 @@ async fn list_batches(attempt: &mut Attempt<'_>) -> Result<(), Ended> {
 
 async fn seal(attempt: &Attempt<'_>) -> Result<(), Ended> {
     let (node, Round { horizon, scope, .. }) = (attempt.node, &attempt.round);
-    let parts = match attempt.needs_all {
-        true => vec![(scope.clone(), Some(horizon.epoch))],
-        false => batches::remembered(node, scope),
-    };
-    for (part, remembers) in parts {
+    for (part, remembers) in batches::remembered(node, scope) {
         publish(attempt, &part, Seal { sealed: Some(*horizon), ..Seal::default() }, remembers, false).await?;
     }
     node.note(Note::Sealed { horizon: *horizon });
@@ -218,7 +194,7 @@ async fn publish(
             Some(false) => return Err(attempt.fail(Blocker::Busy.into())),
             // The next member leads as long as this node's catalogue hangs.
             None if node.now.get().since(began) >= limits::LEADER_SILENCE_MAX => {
-                node.leading.borrow_mut().unfit_until = node.now.get().after(2 * limits::TICK);
+                node.seal.leading.borrow_mut().unfit_until = node.now.get().after(2 * limits::TICK);
             }
             None => {}
         }

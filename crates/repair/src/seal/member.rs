@@ -26,9 +26,9 @@ pub async fn take_step(node: &Node, TakeStep { round, step }: TakeStep) -> Resul
             check_date(node, part.round.horizon)?;
             promise(node, Promise { horizon: part.round.horizon, proposer }, known_epoch).await?;
             part.check_data().await?;
-            // A start without a file of this format would spend the new horizon.
+            // A start without the file would spend the new horizon.
             node.store_progress();
-            node.wants_foreign_check.set(true);
+            node.seal.wants_foreign_check.set(true);
             comparison::prepare(node, part.round.horizon).await;
         }
         Step::Check => {
@@ -68,7 +68,7 @@ pub async fn take_step(node: &Node, TakeStep { round, step }: TakeStep) -> Resul
         }
     }
     part.check_ownership();
-    let process = node.progress.borrow().loss_counter.process;
+    let process = node.seal.progress.borrow().loss_counter.process;
     Ok(Done { process, ring_version: node.ring().version, holds: part.holds })
 }
 
@@ -117,14 +117,14 @@ impl Part<'_> {
             false => damage.tokens(node, table),
         };
         self.hold(Blocker::Incomplete, self.owned().map_by(lacking, |lacking, tokens| lacking.intersection(tokens)));
-        let spent = node.progress.borrow().spent.under(self.round.horizon);
+        let spent = node.seal.progress.borrow().spent.under(self.round.horizon);
         self.hold(Blocker::MayHaveLostData, self.owned().intersection(&spent));
         Ok(())
     }
 
     /// Only the process that was checked for a new id may join. A later one would vouch for comparisons with lost data.
     fn join(&self, mut process: Option<u64>) {
-        let own = Some(self.node.progress.borrow().loss_counter.process);
+        let own = Some(self.node.seal.progress.borrow().loss_counter.process);
         if planted(Mutant::ResumedRoundJoined) {
             process = own;
         }
@@ -135,7 +135,7 @@ impl Part<'_> {
 
     /// A healthy member may have no record of some tokens: it was too slow to join, or another leader has sealed them.
     fn check_joined(&mut self) {
-        let joined = self.node.progress.borrow().joined.iter().find(|it| it.round.id == self.round.id).cloned();
+        let joined = self.node.seal.progress.borrow().joined.iter().find(|it| it.round.id == self.round.id).cloned();
         let (recorded, intact) = joined.map(|joined| (joined.round.scope, joined.intact)).unwrap_or_default();
         let void = self.owned().without(&intact);
         self.hold(Blocker::MayHaveLostData, void.intersection(&recorded));
@@ -161,7 +161,7 @@ impl Part<'_> {
 }
 
 /// The tokens that this node has yet to compare with some peer. The call starts those comparisons.
-pub fn left_to_compare(node: &Node, id: u64, scope: &Scope) -> Vec<(Blocker, Scope)> {
+fn left_to_compare(node: &Node, id: u64, scope: &Scope) -> Vec<(Blocker, Scope)> {
     if kula_fault::planted(kula_fault::Mutant::SealWithoutComparison) {
         return Vec::new();
     }
@@ -179,14 +179,14 @@ pub fn left_to_compare(node: &Node, id: u64, scope: &Scope) -> Vec<(Blocker, Sco
 /// A member counts only with the leader's ring or a later one, and with a schema that has every fence.
 pub fn check_standing(node: &Node, ring_version: u64) -> Result<(), Blocker> {
     let ring = node.ring();
-    if ring.version < ring_version || !ring.forgets_history() {
+    if ring.is_none() || ring.version < ring_version {
         return Err(Blocker::OtherRing);
     }
     if node.schema_state.get() == SchemaState::Confirmed { Ok(()) } else { Err(Blocker::Incomplete) }
 }
 
 /// A horizon that is ahead of the clocks would drag the dates of all later writes along.
-pub fn check_date(node: &Node, horizon: Horizon) -> Result<(), Blocker> {
+fn check_date(node: &Node, horizon: Horizon) -> Result<(), Blocker> {
     if horizon.date > node.wall.get() { Err(Blocker::DateAhead) } else { Ok(()) }
 }
 
@@ -195,15 +195,15 @@ async fn promise(node: &Node, proposal: Promise, known_epoch: u32) -> Result<(),
     if rules::highest_epoch(&node.schema()) > known_epoch {
         return Err(Blocker::OtherRound.into());
     }
-    let promised = node.pledges.borrow().promised;
+    let promised = node.seal.pledges.borrow().promised;
     if let Some(horizon) = promised.and_then(|promised| rules::outbids(promised, proposal, node.wall.get())) {
         return Err(NotDone::Outbid(horizon));
     }
-    node.pledges.borrow_mut().promised = Some(proposal);
+    node.seal.pledges.borrow_mut().promised = Some(proposal);
     if node.store_pledges().await { Ok(()) } else { Err(Blocker::Busy.into()) }
 }
 
-pub fn check_phase(node: &Node, round: &Round, phase: fn(&Seal) -> Option<Horizon>) -> Result<(), Blocker> {
+fn check_phase(node: &Node, round: &Round, phase: fn(&Seal) -> Option<Horizon>) -> Result<(), Blocker> {
     let is_known = rules::awaiting(&node.schema(), &round.scope, round.horizon, phase).is_empty();
     if is_known { Ok(()) } else { Err(Blocker::SchemaBehind) }
 }
@@ -229,13 +229,13 @@ pub async fn restoring_tables(node: &Node) -> Result<Option<BTreeSet<TableId>>, 
     answer_to(node, |reply| Effect::FindRestores { reply }).await.ok_or(Blocker::Busy)
 }
 
-pub async fn drain_requests(node: &Node) -> Result<(), Blocker> {
+async fn drain_requests(node: &Node) -> Result<(), Blocker> {
     let drained = node.within(limits::SEAL_STEP_MAX, answer_to(node, |reply| Effect::DrainRequests { reply }));
     if drained.await == Some(Some(true)) { Ok(()) } else { Err(Blocker::Requests) }
 }
 
 /// Returns the tokens whose conditional writes could not be decided.
-pub async fn settle_votes(node: &Node, horizon: Horizon, scope: &Scope) -> Result<Scope, Blocker> {
+async fn settle_votes(node: &Node, horizon: Horizon, scope: &Scope) -> Result<Scope, Blocker> {
     if scope.is_empty() {
         return Ok(Scope::default());
     }
@@ -251,21 +251,17 @@ pub async fn settle_replicas(node: &Node) -> Result<(), Blocker> {
 /// Flushes, and notes the ring. A transfer or a restore may bring sealed rows through the commit log, so only that note
 /// proves to a later start that a damaged record had none.
 async fn flush_for_seal(node: &Node) -> Result<(), Blocker> {
-    let (ring, losses) = (node.ring(), node.progress.borrow().loss_counter.losses);
-    let is_calm = ring.compares_recent()
-        && ring.transfer.is_none()
-        && restoring_tables(node).await?.is_some_and(|it| it.is_empty());
-    flush(node).await?;
-    let flushed = Some(ring.version).filter(|_| is_calm && node.progress.borrow().loss_counter.losses == losses);
-    if std::mem::replace(&mut node.pledges.borrow_mut().flushed_ring, flushed) != flushed {
+    let (ring, losses) = (node.ring(), node.seal.progress.borrow().loss_counter.losses);
+    let is_calm = ring.transfer.is_none() && restoring_tables(node).await?.is_some_and(|it| it.is_empty());
+    // A log that is synced by periods has acknowledged the compared rows before they are durable.
+    if !heal::flush(node).await {
+        return Err(Blocker::Busy);
+    }
+    let flushed = Some(ring.version).filter(|_| is_calm && node.seal.progress.borrow().loss_counter.losses == losses);
+    if std::mem::replace(&mut node.seal.pledges.borrow_mut().flushed_ring, flushed) != flushed {
         node.store_pledges().await;
     }
     Ok(())
-}
-
-/// A log that is synced by periods has acknowledged the compared rows before they are durable.
-pub async fn flush(node: &Node) -> Result<(), Blocker> {
-    if heal::flush(node).await { Ok(()) } else { Err(Blocker::Busy) }
 }
 
 pub async fn answer_to<T: Send + 'static>(node: &Node, effect: impl FnOnce(Reply<T>) -> Effect) -> Option<T> {

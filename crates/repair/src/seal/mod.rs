@@ -7,15 +7,13 @@
 //! | `leader`, `attempt` | the order of an attempt's steps; whom a step waits for, and which tokens leave |
 //! | `member`, `comparison`, `batches` | what a member does in each step |
 //! | `words`, `guests` | when no guest can be left below a fence |
-//! | `progress`, `pledges` | what outlasts a restart |
+//! | `state`, `progress`, `pledges` | what a node remembers of rounds, and what of it outlasts a restart |
 //! | `holds` | what operators are told |
-//! | `whole`, `compared` | how all that maps to the rounds before cluster format 6 |
 
 pub mod age;
 mod attempt;
 pub mod batches;
 mod clock_watch;
-mod compared;
 pub mod comparison;
 pub mod gauges;
 pub mod guests;
@@ -29,18 +27,19 @@ mod pledges;
 pub mod progress;
 mod rules;
 mod spent;
-pub mod whole;
+mod state;
 pub mod words;
 
 pub use clock_watch::ClockWatch;
-pub use layout::Layout;
 pub use leader::Job;
 pub use member::{check_foreign_data, restoring_tables, take_step};
+pub use state::State;
 
-use crate::{limits, pass::has_anti_entropy};
+pub use crate::pass::has_anti_entropy as is_in_rounds;
+
 use kula_placement::Ring;
 use kula_replica::SchemaState;
-use kula_schema::{Schema, Table};
+use kula_schema::Schema;
 use kula_storage::engine::Incomplete;
 use kula_types::NodeId;
 use kula_wire::verbs::{
@@ -54,23 +53,16 @@ fn without(scope: &Scope, holds: &[Hold]) -> Scope {
 
 /// Forgets the rounds and words that no token waits for any more.
 pub fn forget_finished(node: &crate::node::Node) {
-    let (ring, schema) = (node.ring(), node.schema());
+    let schema = node.schema();
     let is_open = |progress::Joined { round, intact }: &progress::Joined| {
         !rules::awaiting(&schema, &round.scope.union(intact), round.horizon, |seal| seal.sealed).is_empty()
     };
-    node.progress.borrow_mut().joined.retain(is_open);
-    node.pledges.borrow_mut().prune(&schema);
-    node.progress.borrow_mut().spent.prune(&schema);
-    node.leading.borrow_mut().spent.prune(&schema);
-    if ring.forgets_history() || rules::open_horizons(&ring, &schema).is_empty() {
-        let ids = Vec::from_iter(node.progress.borrow().joined.iter().map(|joined| joined.round.id));
-        comparison::retain(node, |id| ids.contains(&id));
-    }
-}
-
-/// The member that leads the rounds before cluster format 6. Later it does so while it is able to.
-pub fn leader(ring: &Ring) -> Option<NodeId> {
-    ring.nodes.iter().map(|member| member.id).min()
+    node.seal.progress.borrow_mut().joined.retain(is_open);
+    node.seal.pledges.borrow_mut().prune(&schema);
+    node.seal.progress.borrow_mut().spent.prune(&schema);
+    node.seal.leading.borrow_mut().spent.prune(&schema);
+    let ids = Vec::from_iter(node.seal.progress.borrow().joined.iter().map(|joined| joined.round.id));
+    comparison::retain(node, |id| ids.contains(&id));
 }
 
 /// The highest horizon below which the owners of some range hold the same, for each table that has one.
@@ -89,11 +81,6 @@ pub fn schema_state_at_start(me: NodeId, ring: &Ring, incomplete: &Incomplete) -
     } else {
         SchemaState::Confirmed
     }
-}
-
-/// Whether rounds seal the table. The batch log is left out before format 6, so that members of all releases agree on that.
-pub fn is_in_rounds(ring: &Ring, schema: &Schema, table: &Table) -> bool {
-    has_anti_entropy(ring, table) && (ring.forgets_history() || schema.batch_log().is_none_or(|log| log.id != table.id))
 }
 
 /// A sentence for operators, with the names of nodes.
@@ -118,7 +105,6 @@ pub fn describe(Blocked { member, by }: Blocked, ring: &Ring) -> String {
         Blocker::Comparing => "is comparing its data".into(),
         Blocker::ComparisonFailed { peer } => format!("could not compare everything with {}", ring.name_of(peer)),
         Blocker::Busy => "is busy".into(),
-        Blocker::RoundsOff if ring.format < limits::SEAL_FORMAT_MIN => "waits for `kula upgrade finalize`".into(),
         Blocker::RoundsOff => "has repair.seal_every off".into(),
     };
     format!("{} {why}", ring.name_of(member))

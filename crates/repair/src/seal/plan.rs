@@ -7,7 +7,7 @@ use super::{
     progress::Joined,
     rules,
     spent::Spent,
-    whole, without, words,
+    without, words,
 };
 use crate::{limits, node::Node};
 use futures::future::join_all;
@@ -85,25 +85,21 @@ impl Leading {
 
 /// Whether a plan may find work. It is called at every tick, and so watches the clock.
 pub fn has_work(node: &Node, interval: Duration) -> bool {
-    let (ring, schema, mut leading) = (node.ring(), node.schema(), node.leading.borrow_mut());
+    let (ring, schema, mut leading) = (node.ring(), node.schema(), node.seal.leading.borrow_mut());
     leading.is_clock_steady = leading.clock_watch.is_steady(node.now.get(), node.wall.get(), interval);
-    let is_due = || rules::is_due(&ring, &schema, node.wall.get(), interval);
-    if ring.forgets_history() {
-        return leading.is_clock_steady
-            && (is_due() || !leading.holds.is_empty() || !rules::open_horizons(&ring, &schema).is_empty());
-    }
-    leading.is_leader = super::leader(&ring) == Some(node.me);
-    leading.running.is_empty()
-        && (whole::unfinished(node).is_some() || (leading.is_leader && leading.is_clock_steady && is_due()))
+    leading.is_clock_steady
+        && (rules::is_due(&schema, node.wall.get(), interval)
+            || !leading.holds.is_empty()
+            || !rules::open_horizons(&ring, &schema).is_empty())
 }
 
 /// Whether members with higher ids should leave the rounds to this one.
 pub fn can_lead(node: &Node) -> bool {
-    is_able(node) && node.now.get() >= node.leading.borrow().unfit_until
+    is_able(node) && node.now.get() >= node.seal.leading.borrow().unfit_until
 }
 
 fn is_able(node: &Node) -> bool {
-    node.leading.borrow().is_clock_steady
+    node.seal.leading.borrow().is_clock_steady
         && member::check_standing(node, 0).is_ok()
         && node.is_present(node.me)
         && rules::is_majority(&node.ring(), |member| node.is_present(member))
@@ -126,14 +122,11 @@ pub async fn first_able(node: &Node, members: impl Iterator<Item = NodeId>, wait
 }
 
 pub async fn plan(node: &Node, interval: Duration) -> Vec<Job> {
-    if !node.ring().forgets_history() {
-        return Vec::from_iter(whole::plan(node, interval));
-    }
     let lower = node.peers().into_iter().filter(|peer| *peer < node.me);
     let is_leader = first_able(node, lower, limits::LEADER_SILENCE_MAX).await.is_none();
-    node.leading.borrow_mut().is_leader = is_leader;
+    node.seal.leading.borrow_mut().is_leader = is_leader;
     if !is_leader {
-        let mut leading = node.leading.borrow_mut();
+        let mut leading = node.seal.leading.borrow_mut();
         (leading.holds, leading.links) = Default::default();
         return Vec::new();
     }
@@ -146,30 +139,31 @@ pub async fn plan(node: &Node, interval: Duration) -> Vec<Job> {
     if !is_able(node) {
         return Vec::new();
     }
-    let idle = all.without(&node.leading.borrow().running.values().map(|running| &running.scope).collect());
+    let idle = all.without(&node.seal.leading.borrow().running.values().map(|running| &running.scope).collect());
     let mut planner = Planner { node, ready: without(&idle, &standing), jobs: Vec::new() };
     let mut taken_up = Scope::default();
     for horizon in rules::open_horizons(&ring, &schema) {
-        let open = rules::open_under(&schema, &idle, horizon).without(&node.leading.borrow().spent.under(horizon));
+        let open = rules::open_under(&schema, &idle, horizon).without(&node.seal.leading.borrow().spent.under(horizon));
         planner.take_up(horizon, &open);
         taken_up = taken_up.union(&open);
     }
-    if rules::is_due(&ring, &schema, node.wall.get(), interval) {
+    if rules::is_due(&schema, node.wall.get(), interval) {
         planner.open(interval, &taken_up);
     } else {
         planner.check_again();
     }
-    node.leading.borrow_mut().links = node.links.borrow().clone();
+    node.seal.leading.borrow_mut().links = node.links.borrow().clone();
     planner.jobs
 }
 
 fn has_other_links(node: &Node) -> bool {
-    node.leading.borrow().links != *node.links.borrow()
+    node.seal.leading.borrow().links != *node.links.borrow()
 }
 
 /// Learns the rounds that began without this node. It can resume them for all tokens but its own.
 async fn adopt_rounds(node: &Node) {
-    let request = AskJoined { known: node.progress.borrow().joined.iter().map(|joined| joined.round.id).collect() };
+    let request =
+        AskJoined { known: node.seal.progress.borrow().joined.iter().map(|joined| joined.round.id).collect() };
     let peers = node.peers().into_iter().filter(|peer| node.reaches(*peer));
     let answers = join_all(peers.map(|peer| node.within(limits::TICK, node.ask(peer, &request)))).await;
     for round in answers.into_iter().flatten().flatten().flat_map(|received| received.answer.rounds) {
@@ -194,7 +188,7 @@ impl Planner<'_> {
             self.add(self.new_round(horizon, open.without(&heard)), Purpose::CollectWords);
         }
         let mut rest = heard.intersection(&self.ready);
-        let progress = node.progress.borrow();
+        let progress = node.seal.progress.borrow();
         for round in progress.joined.iter().rev().map(|joined| &joined.round).filter(|round| round.horizon == horizon) {
             let changed = node.layout().changed_since(&node.schema(), &rest, round.ring_version);
             let scope = rest.intersection(&round.scope).without(&changed);
@@ -206,11 +200,11 @@ impl Planner<'_> {
 
     /// Members promise an epoch to the process, so it proposes one horizon at a time.
     fn open(&mut self, interval: Duration, taken_up: &Scope) {
-        let (schema, leading) = (self.node.schema(), self.node.leading.borrow());
+        let (schema, leading) = (self.node.schema(), self.node.seal.leading.borrow());
         let known_epoch = rules::highest_epoch(&schema);
         let is_opening = leading.running.values().filter_map(|it| it.opens).any(|horizon| horizon.epoch > known_epoch);
         let date = self.node.wall.get().saturating_sub(interval);
-        let horizon = rules::next_horizon(&self.node.ring(), &schema, leading.taken, date);
+        let horizon = rules::next_horizon(&schema, leading.taken, date);
         drop(leading);
         if let Some(horizon) = horizon.filter(|_| !is_opening) {
             self.add(self.new_round(horizon, self.ready.without(taken_up)), Purpose::Open { known_epoch });
@@ -218,18 +212,18 @@ impl Planner<'_> {
     }
 
     fn check_again(&mut self) {
-        let (schema, leading) = (self.node.schema(), self.node.leading.borrow());
+        let (schema, leading) = (self.node.schema(), self.node.seal.leading.borrow());
         let holds = leading.holds.iter().map(|(_, hold)| hold).filter(|hold| hold.cause != Cause::BatchLog);
         let held = self.ready.intersection(&holds.map(|hold| &hold.scope).collect());
         drop(leading);
-        if let Some(horizon) = rules::next_horizon(&self.node.ring(), &schema, None, Timestamp::MIN) {
+        if let Some(horizon) = rules::next_horizon(&schema, None, Timestamp::MIN) {
             let scope = rules::where_seal(&schema, &held, |seal| rules::open_horizon(seal).is_none());
             self.add(self.new_round(horizon, scope), Purpose::CheckAgain);
         }
     }
 
     fn new_round(&self, horizon: Horizon, scope: Scope) -> Round {
-        let leading = self.node.leading.borrow();
+        let leading = self.node.seal.leading.borrow();
         let id = xxhash_rust::xxh3::xxh3_64_with_seed(&leading.begun.to_le_bytes(), leading.proposer);
         Round { id, ring_version: self.node.ring().version, horizon, scope }
     }

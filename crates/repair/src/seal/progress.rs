@@ -11,11 +11,8 @@ use kula_disk::{
     atomic::{self, Format},
 };
 use kula_storage::{SyncMode, engine::Incomplete};
-use kula_types::{NodeId, TableId, TokenSet};
-use kula_wire::verbs::{
-    round::{Round, Scope},
-    seal::{LossCounter, SealRound},
-};
+use kula_types::{TableId, TokenSet};
+use kula_wire::verbs::round::{Round, Scope};
 use serde::{Deserialize, Serialize};
 
 pub const FILE: &str = "round.state";
@@ -24,9 +21,6 @@ const FORMAT: Format = Format { magic: *b"KulaRond", version: 1 };
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
     pub(crate) loss_counter: LossCounter,
-    pub(crate) led: Option<Led>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) compared: Option<super::compared::Compared>,
     /// Oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) joined: Vec<Joined>,
@@ -34,9 +28,15 @@ pub struct Progress {
     pub(crate) comparisons: super::comparison::Stored,
     #[serde(default, skip_serializing_if = "Spent::is_empty")]
     pub(crate) spent: Spent,
-    /// Whether the file was written with `spent`, as it is from cluster format 6 on.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) lists_spent: bool,
+    /// Always true. A file from before `spent` lacks the key, and so counts as missing.
+    lists_spent: bool,
+}
+
+/// The numbers that change whenever a member may have lost data: at a start that cannot rule that out, and with each damage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LossCounter {
+    pub process: u64,
+    pub losses: u64,
 }
 
 /// A round in which this member has settled, or of which it has learnt as a leader.
@@ -49,8 +49,9 @@ pub(crate) struct Joined {
 }
 
 impl Progress {
-    pub(crate) fn rounds_beside(&self, known: &[u64]) -> Vec<Round> {
-        self.joined.iter().map(|joined| &joined.round).filter(|round| !known.contains(&round.id)).cloned().collect()
+    pub(crate) fn new(process: u64) -> Progress {
+        let (joined, comparisons, spent) = Default::default();
+        Progress { loss_counter: LossCounter { process, losses: 0 }, joined, comparisons, spent, lists_spent: true }
     }
 
     /// Notes that these tokens of each table may lack data. Returns whether a round had counted on some.
@@ -73,13 +74,6 @@ impl Progress {
         joined.round.scope = joined.round.scope.without(scope);
         true
     }
-}
-
-/// A round from before cluster format 6 that this node leads.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Led {
-    pub round: SealRound,
-    pub loss_counters: Vec<(NodeId, LossCounter)>,
 }
 
 /// The state with which a machine begins.

@@ -15,7 +15,7 @@ use std::{collections::BTreeSet, time::Duration};
 /// All tokens of the tables that rounds seal. A keyspace without replicas has no owner who could vouch for it.
 pub fn everything(ring: &Ring, schema: &Schema) -> Scope {
     let has_owners = |keyspace| ring.settings(keyspace).is_some_and(|settings| ring.rf_effective(settings) > 0);
-    let tables = schema.tables().filter(|table| is_in_rounds(ring, schema, table) && has_owners(&table.keyspace));
+    let tables = schema.tables().filter(|table| is_in_rounds(ring, table) && has_owners(&table.keyspace));
     Scope::new(tables.map(|table| table.id).collect(), TokenSet::all())
 }
 
@@ -46,9 +46,7 @@ pub fn open_under(schema: &Schema, scope: &Scope, horizon: Horizon) -> Scope {
 
 pub fn open_horizons(ring: &Ring, schema: &Schema) -> BTreeSet<Horizon> {
     let mut horizons = BTreeSet::new();
-    for table in
-        schema.tables().filter(|it| it.seal.sealed < it.highest_seal().opened && is_in_rounds(ring, schema, it))
-    {
+    for table in schema.tables().filter(|it| it.seal.sealed < it.highest_seal().opened && is_in_rounds(ring, it)) {
         horizons.extend(table.seals().values().iter().filter_map(open_horizon));
     }
     horizons
@@ -59,9 +57,9 @@ pub fn highest_epoch(schema: &Schema) -> u32 {
 }
 
 /// A horizon above those of the schema and above `taken`, in epoch and in date. None once the epochs are used up.
-pub fn next_horizon(ring: &Ring, schema: &Schema, taken: Option<Horizon>, date: Timestamp) -> Option<Horizon> {
+pub fn next_horizon(schema: &Schema, taken: Option<Horizon>, date: Timestamp) -> Option<Horizon> {
     // Rows have epoch 1 before the first round, so a round of that epoch would read them all and seal none.
-    let of_first_rows = ring.compares_recent().then_some(Horizon { epoch: 1, date: Timestamp::MIN });
+    let of_first_rows = [Horizon { epoch: 1, date: Timestamp::MIN }];
     let known = schema.tables().filter_map(|table| table.highest_seal().opened).chain(taken).chain(of_first_rows);
     Seal { opened: known.reduce(above_both), ..Seal::default() }.next_horizon(date)
 }
@@ -72,10 +70,8 @@ pub fn above_both(one: Horizon, other: Horizon) -> Horizon {
 
 /// Whether a new horizon is due. The dates in the schema decide, so a new leader does not begin the interval anew. A horizon
 /// in the future makes one due too, whose check reports it.
-pub fn is_due(ring: &Ring, schema: &Schema, now: Timestamp, interval: Duration) -> bool {
-    // Before format 6 no round is taken up again, so one that has failed does not count.
-    let latest = |seal: Seal| if ring.forgets_history() { seal.opened } else { seal.sealed };
-    let Some(last) = schema.tables().filter_map(|table| Some(latest(table.highest_seal())?.date)).max() else {
+pub fn is_due(schema: &Schema, now: Timestamp, interval: Duration) -> bool {
+    let Some(last) = schema.tables().filter_map(|table| Some(table.highest_seal().opened?.date)).max() else {
         return true;
     };
     // The horizon should reach the end of the last round, or that round's tombstones wait for one more. Ranges that are

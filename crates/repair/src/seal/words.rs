@@ -29,14 +29,14 @@ pub fn needed(node: &Node, horizon: Horizon, scope: &Scope) -> Scope {
 }
 
 pub fn missing(node: &Node, horizon: Horizon, scope: &Scope) -> Vec<Hold> {
-    node.pledges.borrow().missing(&node.ring(), horizon, scope)
+    node.seal.pledges.borrow().missing(&node.ring(), horizon, scope)
 }
 
 /// Asks these members for their words and for those that they keep. Returns the reasons that they give for withholding one.
 pub async fn collect(node: &Node, members: &[NodeId], horizon: Horizon, scope: &Scope) -> Vec<Hold> {
     let request = AskWords { horizon, scope: scope.clone(), known: Vec::new() };
     let answers = join_all(members.iter().map(|member| ask(node, *member, &request))).await;
-    let (mut reasons, mut pledges) = (Vec::new(), node.pledges.borrow_mut());
+    let (mut reasons, mut pledges) = (Vec::new(), node.seal.pledges.borrow_mut());
     for (member, answer) in members.iter().zip(answers) {
         let Some(Words { ring_version, holds, others }) = answer else { continue };
         let own = Word { horizon, scope: super::without(scope, &holds), ring_version, members: vec![*member] };
@@ -51,7 +51,7 @@ pub async fn share(node: &Node, members: &[NodeId], horizon: Horizon) {
     if planted(Mutant::WordsNotShared) {
         return;
     }
-    let known = node.pledges.borrow().words_of(horizon).cloned().collect();
+    let known = node.seal.pledges.borrow().words_of(horizon).cloned().collect();
     let request = AskWords { horizon, scope: Scope::default(), known };
     join_all(members.iter().map(|member| ask(node, *member, &request))).await;
     node.store_pledges().await;
@@ -69,10 +69,10 @@ async fn ask(node: &Node, member: NodeId, request: &AskWords) -> Option<Words> {
 
 pub async fn answer(node: &Node, AskWords { horizon, scope, known }: AskWords) -> Result<Words, Blocker> {
     member::check_standing(node, 0)?;
-    let kept: Vec<Word> = node.pledges.borrow().words_of(horizon).cloned().collect();
+    let kept: Vec<Word> = node.seal.pledges.borrow().words_of(horizon).cloned().collect();
     let others = kept.iter().filter(|word| !Pledges::is_among(word, &known)).cloned().collect();
     if !known.iter().all(|word| Pledges::is_among(word, &kept)) {
-        known.into_iter().for_each(|word| node.pledges.borrow_mut().add(word));
+        known.into_iter().for_each(|word| node.seal.pledges.borrow_mut().add(word));
         node.store_pledges().await;
     }
     let hold = |by: Blocker, scope| Hold { member: node.me, cause: by.into(), scope };

@@ -176,7 +176,6 @@ impl Cluster {
         let opened = kula_storage::open(Arc::new(disk.clone()), &config, &ManualClock::at(at(1)), Loss::Refuse);
         let (incomplete, mut engine) = (Arc::new(incomplete), opened.unwrap().engine);
         engine.set_incomplete(&incomplete);
-        engine.shards.iter_mut().for_each(|shard| shard.use_newest_format());
         let progress = crate::progress::at_start(&disk, self.sync, &incomplete).unwrap();
         let logged = engine.shards.iter().map(|shard| shard.flushed().offset).max().unwrap_or(0);
         let machine = |shard| {
@@ -415,7 +414,6 @@ impl Cluster {
                 reply.send(Some(self.is_restoring.then_some(self.table).into_iter().collect()))
             }
             Effect::StorePledges { pledges, reply } => reply.send(pledges.store(&self.members[member].disk)),
-            Effect::FindOwed { reply } => reply.send(self.members[member].owed),
             Effect::FindHinted { reply } => {
                 let hinted = |target| kula_handoff::Hinted {
                     target,
@@ -433,9 +431,7 @@ impl Cluster {
                 let (delta, _) =
                     advance.command.delta(&self.schema, &self.ring, at(1).saturating_add(self.now.0)).unwrap();
                 Arc::make_mut(&mut self.schema).join(delta);
-                if self.ring.forgets_history() {
-                    Arc::make_mut(&mut self.schema).join(Schema::with_eras());
-                }
+                Arc::make_mut(&mut self.schema).join(Schema::with_eras());
                 (0..self.members.len()).for_each(|member| self.tell_shards(member));
                 advance.reply.send(Ok(kula_catalog::Changed::Seals));
             }

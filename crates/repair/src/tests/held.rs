@@ -56,7 +56,7 @@ fn change_ring(cluster: &mut Cluster, next: impl FnOnce(&Ring) -> Ring) {
 pub fn change_facts(cluster: &mut Cluster, change: impl FnOnce(&mut RingFacts)) {
     let mut facts = cluster.ring.facts().next();
     change(&mut facts);
-    change_ring(cluster, |ring| ring.with_facts(facts).unwrap());
+    change_ring(cluster, |_| Ring::new(facts).unwrap());
 }
 
 fn table(cluster: &Cluster) -> Arc<Table> {
@@ -550,45 +550,14 @@ fn an_epoch_that_a_dead_leader_was_promised_is_given_to_no_other() {
 }
 
 #[test]
-fn a_round_that_is_open_when_the_upgrade_is_finalized_is_sealed() {
-    let mut cluster = cluster(4, 2, Mode::Sloppy);
-    change_facts(&mut cluster, |facts| facts.format = 5);
-    cluster.members[1].owed = Some(id(2));
-    assert!(held_for(&mut cluster, 2).is_all());
-    let opened = table(&cluster).seal.opened;
-    cluster.members[1].owed = None;
-    change_facts(&mut cluster, |facts| facts.format = 6);
-    cluster.run_for(INTERVAL);
-    assert!(cluster.members[0].notes.contains(&Note::Sealed { horizon: opened.unwrap() }));
-}
-
-#[test]
-fn a_round_that_is_open_during_the_restarts_of_an_upgrade_gives_way_to_the_next() {
-    let mut cluster = cluster(4, 2, Mode::Sloppy);
-    change_facts(&mut cluster, |facts| facts.format = 5);
-    cluster.members[1].owed = Some(id(2));
-    assert!(held_for(&mut cluster, 2).is_all());
-    let opened = table(&cluster).seal.opened;
-    (0..4).for_each(|member| cluster.crash(member));
-    cluster.members[1].owed = None;
-    change_facts(&mut cluster, |facts| facts.format = 6);
-    cluster.run_for(3 * INTERVAL);
-    assert!(table(&cluster).seal.sealed > opened);
-}
-
-#[test]
-fn a_healthy_round_sends_no_more_bytes_than_one_that_needs_every_member() {
+fn a_healthy_round_sends_few_bytes() {
     for (tables, expected) in [(0, 6_226), (50, 124_326)] {
-        let [whole, by_range] = [5, 6].map(|format| {
-            let mut cluster = cluster(5, 3, Mode::Sloppy);
-            (0..tables).for_each(|table| _ = add_table(&mut cluster, &format!("t{table}")));
-            change_facts(&mut cluster, |facts| facts.format = format);
-            let (epoch, bytes) = (table(&cluster).seal.epoch(), cluster.sent_bytes());
-            assert!(sealed_in(&mut cluster, 3).is_all());
-            (cluster.sent_bytes() - bytes) / (table(&cluster).seal.epoch() - epoch) as usize
-        });
-        assert!(by_range <= whole, "{by_range} and {whole} bytes with {tables} further tables");
-        assert_eq!(by_range, expected, "the messages of a round have changed");
+        let mut cluster = cluster(5, 3, Mode::Sloppy);
+        (0..tables).for_each(|table| _ = add_table(&mut cluster, &format!("t{table}")));
+        let (epoch, bytes) = (table(&cluster).seal.epoch(), cluster.sent_bytes());
+        assert!(sealed_in(&mut cluster, 3).is_all());
+        let sent = (cluster.sent_bytes() - bytes) / (table(&cluster).seal.epoch() - epoch) as usize;
+        assert_eq!(sent, expected, "the messages of a round have changed");
     }
 }
 

@@ -150,21 +150,18 @@ fn a_round_that_is_behind_goes_before_anti_entropy_and_names_the_budget_until_on
 
 #[test]
 fn a_member_that_restarts_while_its_peers_compare_reads_its_data_once_for_all_of_them() {
-    for format in [5, 6] {
-        let mut cluster = with_rounds(3, 60 * SECOND, limits::BUDGET_MIN);
-        super::held::change_facts(&mut cluster, |facts| facts.format = format);
-        run_rounds(&mut cluster, 1);
-        let key = stamp(&cluster, 1);
-        (0..256).for_each(|name| cluster.write(ALL, name, cell(key, 0, 1, 64 << 10)));
-        let has_begun = (0..100).any(|_| {
-            cluster.run_for(SECOND);
-            read_bytes(&cluster, 2).0 > 0
-        });
-        cluster.crash(2);
-        run_rounds(&mut cluster, 1);
-        let (read, _) = read_bytes(&cluster, 2);
-        assert!(has_begun && (8 << 20..20 << 20).contains(&read), "{read} in format {format}");
-    }
+    let mut cluster = with_rounds(3, 60 * SECOND, limits::BUDGET_MIN);
+    run_rounds(&mut cluster, 1);
+    let key = stamp(&cluster, 1);
+    (0..256).for_each(|name| cluster.write(ALL, name, cell(key, 0, 1, 64 << 10)));
+    let has_begun = (0..100).any(|_| {
+        cluster.run_for(SECOND);
+        read_bytes(&cluster, 2).0 > 0
+    });
+    cluster.crash(2);
+    run_rounds(&mut cluster, 1);
+    let (read, _) = read_bytes(&cluster, 2);
+    assert!(has_begun && (8 << 20..20 << 20).contains(&read), "{read}");
 }
 
 #[test]

@@ -42,7 +42,7 @@ pub fn sealed_epoch(cluster: &Cluster) -> u32 {
 }
 
 pub fn run_rounds(cluster: &mut Cluster, count: u32) {
-    let wanted = sealed_epoch(cluster).max(cluster.ring.compares_recent().into()) + count;
+    let wanted = sealed_epoch(cluster).max(1) + count;
     for _ in 0..1_000 {
         cluster.run_for(SECOND);
         if sealed_epoch(cluster) >= wanted {
@@ -119,7 +119,6 @@ fn a_round_outlasts_restarts_of_a_member_and_of_the_leader_but_not_a_loss() {
         [(2, Incomplete::default(), true), (0, Incomplete::default(), true), (2, Incomplete::Everything, false)]
     {
         let mut cluster = with_rounds(3, 2 * SECOND, 32 << 20);
-        super::held::change_facts(&mut cluster, |facts| facts.format = 5);
         cluster.members[1].owed = Some(id(2));
         cluster.run_for(10 * SECOND);
         let opened = cluster.schema.table(cluster.table).unwrap().seal.epoch();
@@ -138,17 +137,7 @@ fn a_round_outlasts_restarts_of_a_member_and_of_the_leader_but_not_a_loss() {
 
 #[test]
 fn a_member_that_restarts_goes_on_with_its_comparison_where_it_was() {
-    restart_until_sealed(6);
-}
-
-#[test]
-fn before_format_6_a_member_that_restarts_goes_on_with_its_comparison_too() {
-    restart_until_sealed(5);
-}
-
-fn restart_until_sealed(format: u8) {
     let mut cluster = with_rounds(3, 20 * SECOND, 1 << 20);
-    super::held::change_facts(&mut cluster, |facts| facts.format = format);
     let key = stamp(&cluster, 1);
     (0..400).for_each(|name| cluster.write(&[0, 1, 2], name, cell(key, 0, 1, 100_000)));
     cluster.members.iter_mut().for_each(|member| member.flush());
@@ -164,24 +153,20 @@ fn restart_until_sealed(format: u8) {
 }
 
 #[test]
-fn the_stored_progress_has_new_keys_only_from_format_6_on() {
-    for (format, expected) in [(5, "compared led loss_counter"), (6, "comparisons joined led lists_spent loss_counter")]
-    {
-        let mut cluster = with_rounds(2, 20 * SECOND, 1 << 20);
-        super::held::change_facts(&mut cluster, |facts| facts.format = format);
-        let key = stamp(&cluster, 1);
-        (0..400).for_each(|name| cluster.write(&[0, 1], name, cell(key, 0, 1, 100_000)));
-        cluster.members.iter_mut().for_each(|member| member.flush());
-        let mut keys = std::collections::BTreeSet::<String>::new();
-        for _ in 0..12 {
-            cluster.run_for(5 * SECOND);
-            let start = crate::progress::at_start(&cluster.members[0].disk, cluster.sync, &Incomplete::default());
-            if let serde_json::Value::Object(stored) = serde_json::to_value(start.unwrap().stored).unwrap() {
-                keys.extend(stored.keys().cloned());
-            }
+fn the_stored_progress_keeps_its_keys() {
+    let mut cluster = with_rounds(2, 20 * SECOND, 1 << 20);
+    let key = stamp(&cluster, 1);
+    (0..400).for_each(|name| cluster.write(&[0, 1], name, cell(key, 0, 1, 100_000)));
+    cluster.members.iter_mut().for_each(|member| member.flush());
+    let mut keys = std::collections::BTreeSet::<String>::new();
+    for _ in 0..12 {
+        cluster.run_for(5 * SECOND);
+        let start = crate::progress::at_start(&cluster.members[0].disk, cluster.sync, &Incomplete::default());
+        if let serde_json::Value::Object(stored) = serde_json::to_value(start.unwrap().stored).unwrap() {
+            keys.extend(stored.keys().cloned());
         }
-        assert_eq!(Vec::from_iter(keys).join(" "), expected);
     }
+    assert_eq!(Vec::from_iter(keys).join(" "), "comparisons joined lists_spent loss_counter");
 }
 
 #[test]

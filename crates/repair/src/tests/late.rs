@@ -232,10 +232,8 @@ fn a_table_of_a_strict_keyspace_waits_for_words_only_after_a_write_at_any_that_n
     ];
     let needs = |table: Arc<Table>| needs_words(&cluster.ring, &cluster.schema, &table);
     assert!(needs(of_sloppy).is_all());
-    let before_upgrade =
-        kula_placement::Ring::new(kula_placement::RingFacts { format: 6, ..cluster.ring.facts().clone() }).unwrap();
     for table in unprotected {
-        assert!(needs(table.clone()).is_empty() && needs_words(&before_upgrade, &cluster.schema, &table).is_all());
+        assert!(needs(table.clone()).is_empty());
         let mut announced = (*cluster.schema).clone();
         announced.join(announced.await_guests_for_good(vec![table.id]));
         announced.join(announced.await_guests(|_| true));

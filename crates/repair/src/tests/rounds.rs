@@ -9,11 +9,8 @@ use kula_lattice::Partition;
 use kula_replica::SchemaState;
 use kula_storage::engine::Incomplete;
 use kula_types::{Key, Seal};
-use kula_wire::{
-    Verb, decode,
-    verbs::seal::{Blocked, Blocker, DoStep, Step},
-};
-use std::{cell::RefCell, rc::Rc, time::Duration};
+use kula_wire::verbs::seal::{Blocked, Blocker};
+use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 /// Time for some rounds, and too short for a comparison in the background.
@@ -23,13 +20,6 @@ const FIRST: u32 = 2;
 
 fn cluster(members: usize, rf: u32) -> Cluster {
     Cluster::with_config(members, rf, RepairConfig { seal_every: Some(INTERVAL), ..RepairConfig::default() })
-}
-
-/// A cluster of format 5, whose rounds need every member.
-fn not_finalized(members: usize, rf: u32) -> Cluster {
-    let mut cluster = cluster(members, rf);
-    super::held::change_facts(&mut cluster, |facts| facts.format = 5);
-    cluster
 }
 
 fn delete(micros: i64) -> Partition {
@@ -93,43 +83,6 @@ fn hints_hold_up_the_fence_and_the_same_round_goes_on_once_they_are_delivered() 
     assert!(
         cluster.members[0].notes.iter().any(|note| matches!(note, Note::Sealed { horizon } if horizon.epoch == FIRST))
     );
-}
-
-#[test]
-fn a_round_waits_for_hints_before_and_after_it_waits_for_batches() {
-    let (mut cluster, steps) = (not_finalized(2, 2), Rc::new(RefCell::new(Vec::new())));
-    let seen = steps.clone();
-    cluster.members[1].lie = Some(Box::new(move |verb, body| {
-        seen.borrow_mut().extend((verb == DoStep::CODE).then(|| decode::<DoStep>(body).unwrap().step));
-        None
-    }));
-    cluster.run_for(WHILE);
-    assert_eq!(steps.borrow()[2..6], [Step::SettleVotes, Step::DrainHints, Step::DrainBatches, Step::DrainHints]);
-}
-
-// Promise: R25
-#[test]
-fn a_member_that_may_have_lost_writes_in_a_restart_ends_the_round() {
-    let mut cluster = not_finalized(3, 3);
-    cluster.sync = kula_storage::SyncMode::Periodic { ms: 10 };
-    cluster.members[1].owed = Some(id(2));
-    cluster.run_for(WHILE);
-    cluster.restart(2, Incomplete::default());
-    cluster.members[1].owed = None;
-    cluster.run_for(WHILE);
-    assert!(blocked(&cluster).contains(&Blocked { member: id(2), by: Blocker::MayHaveLostData }));
-    let first = cluster.members[0].notes.iter().find(|note| matches!(note, Note::Sealed { .. }));
-    assert!(matches!(first, Some(Note::Sealed { horizon }) if horizon.epoch == 2), "{first:?}");
-}
-
-#[test]
-fn data_of_a_range_that_a_member_does_not_own_holds_up_the_round_and_is_cleaned_up() {
-    let mut cluster = not_finalized(3, 1);
-    cluster.write(&[0, 1, 2], 1, value(1));
-    cluster.run_for(WHILE);
-    assert_eq!((seal(&cluster), blocked(&cluster)[0].by), (Seal::default(), Blocker::ForeignData));
-    let cleaning = cluster.members.iter().filter(|member| member.is_cleaning_up);
-    assert_eq!(cleaning.count(), 2, "all but the owner");
 }
 
 #[test]
@@ -270,43 +223,17 @@ fn a_member_with_rounds_off_holds_them_up() {
 
 #[test]
 fn an_unfinished_restore_holds_rounds_up() {
-    let mut cluster = not_finalized(3, 3);
+    let mut cluster = cluster(3, 3);
     cluster.is_restoring = true;
     cluster.run_for(WHILE);
-    assert_eq!((seal(&cluster), blocked(&cluster)[0].by), (Seal::default(), Blocker::Incomplete));
+    assert_eq!(seal(&cluster), Seal::default());
     cluster.is_restoring = false;
     cluster.run_for(WHILE);
     assert!(seal(&cluster).sealed.is_some());
 }
 
 #[test]
-fn no_fence_is_set_before_the_upgrade_is_finalized() {
-    let mut cluster = cluster(3, 3);
-    let mut facts = cluster.ring.facts().clone();
-    (facts.version, facts.format) = (facts.version + 1, kula_placement::form::FORMAT_IMPLIED);
-    cluster.ring = kula_placement::Ring::new(facts).unwrap().into();
-    cluster.run_for(WHILE);
-    assert_eq!(seal(&cluster), Seal::default());
-    assert!(describe(blocked(&cluster)[0], &cluster.ring).ends_with("waits for `kula upgrade finalize`"));
-}
-
-/// Another leader, whose ring differed, has opened a later round while this one waited.
-#[test]
-fn of_two_open_rounds_the_earlier_one_ends_without_a_seal() {
-    let mut cluster = not_finalized(3, 3);
-    cluster.members[1].owed = Some(id(2));
-    cluster.run_for(WHILE);
-    let later = Seal { opened: seal(&cluster).next_horizon(at(2)), ..Seal::default() };
-    cluster.advance_seals(&[cluster.table], later);
-    cluster.members[1].owed = None;
-    cluster.run_for(WHILE);
-    assert!(blocked(&cluster).iter().any(|blocked| blocked.by == Blocker::OtherRound));
-    let first = cluster.members[0].notes.iter().find(|note| matches!(note, Note::Sealed { .. }));
-    assert!(matches!(first, Some(Note::Sealed { horizon }) if horizon.epoch == 3), "{first:?}");
-}
-
-#[test]
-fn from_format_6_on_an_overtaken_epoch_is_never_sealed_and_the_later_one_is_taken_up() {
+fn an_overtaken_epoch_is_never_sealed_and_the_later_one_is_taken_up() {
     let mut cluster = cluster(3, 3);
     cluster.members[1].owed = Some(id(2));
     cluster.run_for(WHILE);
@@ -318,18 +245,6 @@ fn from_format_6_on_an_overtaken_epoch_is_never_sealed_and_the_later_one_is_take
     cluster.run_for(2 * WHILE);
     let epoch = |note: &Note| if let Note::Sealed { horizon } = note { Some(horizon.epoch) } else { None };
     assert_eq!(cluster.members.iter().flat_map(|member| &member.notes).filter_map(epoch).min(), Some(FIRST + 1));
-}
-
-/// No stream can begin before a purge and end after it, because a transfer is another ring.
-#[test]
-fn another_ring_ends_an_open_round() {
-    let mut cluster = not_finalized(3, 3);
-    cluster.members[1].owed = Some(id(2));
-    cluster.run_for(WHILE);
-    cluster.ring = std::sync::Arc::new(kula_placement::Ring::new(cluster.ring.facts().next()).unwrap());
-    cluster.run_for(WHILE);
-    assert!(blocked(&cluster).iter().any(|blocked| blocked.by == Blocker::OtherRing));
-    assert_eq!(seal(&cluster).fenced, None);
 }
 
 #[test]
@@ -347,7 +262,7 @@ fn a_link_that_breaks_for_a_moment_does_not_end_the_round() {
 }
 
 #[test]
-fn from_format_6_on_data_of_other_ranges_is_cleaned_up_and_holds_nothing() {
+fn data_of_other_ranges_is_cleaned_up_and_holds_nothing() {
     let mut cluster = cluster(3, 1);
     cluster.write(&[0, 1, 2], 1, value(1));
     cluster.run_for(WHILE);

@@ -5,7 +5,6 @@
 //! log larger groups. A panic fences the node, because it may concern data.
 
 mod inbound;
-pub(crate) mod released;
 
 use crate::{
     Adopt, GuestWrite, ReplicaRequest, Restoring, SchemaCommands, SchemaState,
@@ -31,9 +30,7 @@ use kula_clock::Clock;
 use kula_handoff::{GuestEpochs, Handoff};
 use kula_ring::{RingActor, RingHandle};
 use kula_schema::Schema;
-use kula_storage::{
-    CompareCopies, DropTables, ShardActor, ShardReads, ShardWrite, ShardWrites, StorageHandles, UseNewestFormat,
-};
+use kula_storage::{CompareCopies, DropTables, ShardActor, ShardReads, ShardWrite, ShardWrites, StorageHandles};
 use kula_transport::Peers;
 use kula_types::{TableId, Token};
 use kula_wire::Service;
@@ -251,17 +248,6 @@ impl Replicas {
 
     fn spared(&self) -> MutexGuard<'_, BTreeSet<TableId>> {
         self.spared.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Lets the shards write the newest format of SSTables. The ring that allows it must be durable.
-    pub fn use_newest_format(&self) {
-        // Forced past the mailbox's bound, because a node sends it once. Fails only if the node is ending.
-        self.shards.iter().for_each(|shard| drop(shard.tell_forced(UseNewestFormat)));
-    }
-
-    /// Lets the shards append to their manifests, on the terms of `use_newest_format`.
-    pub fn append_to_manifests(&self) {
-        self.shards.iter().for_each(|shard| drop(shard.tell_forced(kula_storage::AppendToManifest::default())));
     }
 
     pub fn votes(&self) -> &dyn Votes {

@@ -7,17 +7,14 @@ use crate::{
     limits, state,
 };
 use kula_gossip::{FactKey, Membership, founder_fact};
-use kula_placement::{
-    RingNode,
-    form::{FORMAT_IMPLIED, FORMAT_NEWEST},
-};
+use kula_placement::{RingNode, form::FORMAT_OLDEST};
 use kula_types::{Mono, NodeId};
 use std::sync::Arc;
 
 impl Machine {
     /// Takes the newest format that each visible node knows, so that all founders can read a first ring of this node.
     pub(crate) fn see_formats(&mut self, formats: impl Iterator<Item = u8>) {
-        self.first_format = formats.fold(FORMAT_NEWEST, u8::min).max(FORMAT_IMPLIED);
+        self.first_format = formats.fold(self.join.format_max, u8::min).max(FORMAT_OLDEST);
     }
 
     /// Notes the visible nodes that would store the data of encrypted founders in the clear.

@@ -281,7 +281,7 @@ impl Machine {
         patches.remember(&ring);
         Machine {
             patches,
-            first_format: kula_placement::form::FORMAT_NEWEST,
+            first_format: join.format_max,
             lacking_keys: Vec::new(),
             view: JoinView { expect: join.expect.unwrap_or(1), ..JoinView::default() },
             round_highest: acceptor.round(),

@@ -2,7 +2,7 @@
 //! pulls it. Versions may be skipped, because every published ring was decided.
 
 use super::{Effect, Machine, Notice, PeerMessage, PeerReply, Reason, RequestId};
-use crate::{NotAdopted, Removed, adopt, limits, patch::Unfit, state};
+use crate::{NotAdopted, Removed, RingError, adopt, limits, patch::Unfit, state};
 use bytes::Bytes;
 use kula_placement::Ring;
 use kula_types::NodeId;
@@ -95,6 +95,11 @@ impl Machine {
         };
         let ring = match state::from_bytes(&bytes) {
             Ok(ring) => ring,
+            // An older cluster has made this node a member, and waits for it. The end tells the operator so.
+            Err(cause @ RingError::TooOld { .. }) if self.ring.is_none() => {
+                self.fenced = true;
+                return effects.push(Effect::Fence { cause });
+            }
             Err(error) => {
                 let why = NotAdopted::Malformed(error.to_string());
                 effects.push(Effect::Notice { notice: Notice::NotAdopted { from, why } });

@@ -6,7 +6,7 @@ use crate::TypeChange;
 fn with_type(schema: &Schema, fields: &[&str], now: i64) -> Schema {
     let field = |text: &&str| {
         let NewColumn { name, ty } = column(schema, text);
-        Field { name, ty }
+        Field::new(name, ty)
     };
     let (delta, _) = schema.create_type(&kv(), &ident("address"), fields.iter().map(field).collect(), at(now)).unwrap();
     joined(schema.clone(), &delta)
@@ -17,7 +17,7 @@ fn retyped(schema: &Schema, change: &TypeChange) -> Schema {
 }
 
 fn grown(schema: &Schema, name: &str) -> Schema {
-    let claim = schema.claim_field(&kv(), &ident("address"), Field { name: ident(name), ty: Type::TEXT }).unwrap();
+    let claim = schema.claim_field(&kv(), &ident("address"), Field::new(ident(name), Type::TEXT)).unwrap();
     retyped(schema, &TypeChange::Add(claim))
 }
 

@@ -11,7 +11,7 @@ fn index_on(schema: &Schema, name: &str, column: &str) -> Option<TableChange> {
 }
 
 fn with_field(schema: &Schema, name: &str) -> Result<TypeChange, ChangeError> {
-    schema.claim_field(&kv(), &ident("address"), Field { name: ident(name), ty: Type::TEXT }).map(TypeChange::Add)
+    schema.claim_field(&kv(), &ident("address"), Field::new(ident(name), Type::TEXT)).map(TypeChange::Add)
 }
 
 fn retyped(schema: &Schema, change: &TypeChange, now: i64) -> Result<Schema, ChangeError> {
@@ -68,7 +68,7 @@ fn an_indexed_column_is_dropped_only_by_a_node_that_lacks_the_index_and_takes_it
     assert!(matches!(altered(&indexed, &drop_of("owner"), 21), Err(ChangeError::Impossible { .. })));
     assert_ne!(indexed.digest(), shop().digest());
     let met = joined(indexed, &altered(&shop(), &drop_of("owner"), 21).unwrap());
-    assert!(table(&met).indexes().next().is_none() && met.stored_indexes().is_empty());
+    assert!(table(&met).indexes().next().is_none() && table(&met).index_secondaries().next().is_none());
 }
 
 #[test]

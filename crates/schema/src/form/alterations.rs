@@ -28,7 +28,7 @@ impl AddedForm {
     }
 
     fn read(self, keyspace: &Name) -> Result<Field, SchemaFormError> {
-        Ok(Field { name: self.name, ty: self.ty.read(keyspace)? })
+        Ok(Field::new(self.name, self.ty.read(keyspace)?))
     }
 }
 

@@ -62,7 +62,7 @@ impl TypeForm {
         };
         let mut known: Vec<Arc<UserType>> = Vec::new();
         for UserTypeForm { name, fields } in user_types {
-            let field = |FieldForm { name, text }| Ok(Field { name, ty: parse(&text, &known)? });
+            let field = |FieldForm { name, text }| Ok(Field::new(name, parse(&text, &known)?));
             let fields = fields.into_iter().map(field).collect::<Result<_, SchemaFormError>>()?;
             let ty = Type::user(UserType { keyspace: keyspace.clone(), name, fields })?;
             known.extend(ty.user_types().last().map(|user| Arc::clone(user)));

@@ -34,7 +34,6 @@ pub enum Action {
     FinishMove,
     AbortMove,
     GiveUp,
-    Finalize,
     ProposeVoter,
     ChangeVoters,
     Fail(Fault),
@@ -66,7 +65,7 @@ impl Model for Setup<'_> {
             allow(scenario.has_repair, &[Action::SendRepair(node)]);
             allow(scenario.has_repair || scenario.has_late_page, &[Action::DeliverState(node)]);
             allow(scenario.has_snapshots, &[Action::TakeSnapshot(node)]);
-            allow(has_moves || scenario.has_upgrade, &[Action::LearnRing(node)]);
+            allow(has_moves, &[Action::LearnRing(node)]);
             allow(has_moves, &[Action::EnterBoth(node), Action::Stream(node)]);
             allow(has_faults, &[Action::Pull(node)]);
         }
@@ -81,7 +80,6 @@ impl Model for Setup<'_> {
         allow(has_moves, &[Action::BeginMove, Action::FinishMove]);
         allow(scenario.may_abort, &[Action::AbortMove]);
         allow(scenario.may_give_up, &[Action::GiveUp]);
-        allow(scenario.has_upgrade, &[Action::Finalize]);
         allow(scenario.has_new_voter, &[Action::ProposeVoter, Action::ChangeVoters]);
         allow(scenario.has_new_voter, &NODES.map(Action::LearnRing));
         allow(has_faults, &[Action::ConfirmSchema]);
@@ -114,7 +112,6 @@ impl Model for Setup<'_> {
             Action::FinishMove => next.finish_move(self)?,
             Action::AbortMove => next.abort_move()?,
             Action::GiveUp => next.give_up(self)?,
-            Action::Finalize => next.finalize()?,
             Action::ProposeVoter => next.propose_voter()?,
             Action::ChangeVoters => next.change_voters(self)?,
             Action::Fail(fault) => next.fail(self, fault)?,

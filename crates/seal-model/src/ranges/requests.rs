@@ -78,7 +78,7 @@ impl World {
         require(own.ring.serves(node) && self.is_whole(node))?;
         let mut read = self.read.take().unwrap_or_else(|| self.new_read(setup, own.ring));
         require(own.ring.since == read.ring.since && !read.answered.contains(node))?;
-        require(setup.allows(Rule::TellHigherSeal, own.seal.sealed <= read.sealed || !own.ring.is_finalized))?;
+        require(setup.allows(Rule::TellHigherSeal, own.seal.sealed <= read.sealed))?;
         (read.answered, read.joined) = (read.answered.with(node), read.joined.join(own.stored));
         if read.ring.is_quorum(|node| read.answered.contains(node)) {
             self.has_read_deleted = !read.joined.shown_despite(read.deleted).is_empty();
@@ -89,11 +89,7 @@ impl World {
     }
 
     fn new_read(&self, setup: &Setup, ring: Ring) -> Read {
-        let sealed = match (ring.is_finalized, setup.obeys(Rule::OldReadKnowsNoSeal)) {
-            (true, _) => setup.by_token(Rule::ReadByToken, self.published.sealed),
-            (false, true) => 0,
-            (false, false) => Epoch::MAX,
-        };
+        let sealed = setup.by_token(Rule::ReadByToken, self.published.sealed);
         let has = |node: NodeId, delta: &Cell| !(self[node].stored.floors & delta.floors).is_empty();
         let is_at_quorum =
             |delta: &Cell| self.ring.is_quorum(|node| has(node, delta) && !self.ring.lost.contains(node));

@@ -76,7 +76,6 @@ impl World {
         self.is_whole(owner)
             && setup.allows(Rule::HoldMoving, own.next.is_none())
             && setup.allows(Rule::SameOwners, own.since == ring.since)
-            && setup.allows(Rule::OwnersKnowFormat, own.is_finalized || !ring.is_finalized)
     }
 
     /// Collects the answers that owners can give now, and publishes the seal of each round that has all.
@@ -131,12 +130,11 @@ impl World {
         }
     }
 
-    /// Whether the step waits for a majority to know the fence, or in format 5 for the coordinator of a read.
+    /// Whether the step waits for a majority to know the fence.
     fn waits_for_strangers(&self, setup: &Setup, round: &Round) -> bool {
         let lacks_majority = || !setup.allows(Rule::MajorityKnowsFence, self.has_majority(setup, round.horizon));
         let counted_at = if setup.obeys(Rule::MajorityBeforeConfirm) { Step::Compare } else { Step::Confirm };
-        (round.step == counted_at && setup.relies_on_voters() && lacks_majority())
-            || (round.step == Step::Confirm && !round.ring.is_finalized && self.read.is_some())
+        round.step == counted_at && setup.relies_on_voters() && lacks_majority()
     }
 
     pub(super) fn take_snapshot(&mut self, setup: &Setup, node: NodeId) {

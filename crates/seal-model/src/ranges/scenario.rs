@@ -39,10 +39,6 @@ pub enum Rule {
     ConfirmWithOwner,
     /// A replica does not serve a read that began under a lower seal.
     TellHigherSeal,
-    /// A read in the form of cluster format 5 counts as one that knows no seal.
-    OldReadKnowsNoSeal,
-    /// An owner takes part in a round without all members only once it has cluster format 6.
-    OwnersKnowFormat,
     /// A repair is refused once the owners have changed.
     RepairUnderOneRing,
     /// A streamed page is refused after its phase.
@@ -128,8 +124,6 @@ pub struct Scenario {
     pub has_lost_voters: bool,
     /// Whether a restored node may reach none of the other owners.
     pub may_miss_owners: bool,
-    /// Whether the cluster begins in format 5, and is finalized at any time.
-    pub has_upgrade: bool,
     /// The epoch that is sealed in another range of the table.
     pub sealed_elsewhere: Epoch,
 }

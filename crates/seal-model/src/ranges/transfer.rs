@@ -26,15 +26,13 @@ pub(super) struct Ring {
     pub voters: NodeSet,
     /// The voters after a transfer that has moved all its data.
     pub next_voters: Option<NodeSet>,
-    /// Whether the cluster format is 6.
-    pub is_finalized: bool,
 }
 
 impl Ring {
     pub fn first(setup: &Setup) -> Ring {
         let owners = setup.scenario.owners.iter().copied().collect();
         let voters = NODES.into_iter().filter(|node| *node != NodeId::N || !setup.scenario.has_new_voter).collect();
-        Ring { owners, voters, is_finalized: !setup.scenario.has_upgrade, ..Ring::default() }
+        Ring { owners, voters, ..Ring::default() }
     }
 
     /// The sets of owners in each of which a request needs its level.
@@ -88,12 +86,6 @@ impl World {
         if self.is_stranger(node) && self.has_made_all_moves(setup) && !setup.relies_on_voters() {
             self[node] = Node { ring: self.ring, ..Node::default() };
         }
-        Some(())
-    }
-
-    pub(super) fn finalize(&mut self) -> Option<()> {
-        require(!self.ring.is_finalized)?;
-        self.decide(Ring { is_finalized: true, ..self.ring });
         Some(())
     }
 

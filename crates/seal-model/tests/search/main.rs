@@ -11,9 +11,9 @@ mod short;
 mod sstables;
 mod verdicts;
 
-use kula_seal_model::{Rule, Scenario, Violation, search};
+use kula_seal_model::{Rule, Violation, search};
 use scenarios::*;
-use verdicts::{assert_safe, assert_violated, safe, without};
+use verdicts::{assert_safe, safe, without};
 
 safe! {
     late_writes,
@@ -25,11 +25,9 @@ safe! {
     hints,
     guest,
     late_guest_is_read,
-    batch,
     owner_fails,
     owner_of_siblings_fails,
     restarts,
-    batch_meets_restart,
     delete_after_a_seal,
     hint_is_lost,
     guest_is_restored,
@@ -46,9 +44,6 @@ without! {
     empty_before_transfer: EmptyBeforeTransfer, two_transfers() => Resurrected;
     await_opened: AwaitOpened, late_writes() => WriteRefused;
     drain_requests: DrainRequests, late_writes() => WriteRefused;
-    batches_after_requests: BatchesAfterRequests, batch() => HalfBatch;
-    hints_before_batches: HintsBeforeBatches, batch() => HalfBatch;
-    drain_batches: DrainBatches, batch() => HalfBatch;
     drain_hints_and_guests: DrainHints DrainGuests, guest() => Lost;
     await_fenced: AwaitFenced, late_writes() => Diverged;
     settle: Settle, late_state() => Diverged;
@@ -95,20 +90,7 @@ mod redundant {
     fn data_of_other_ranges_never_serves_again() {
         assert_safe(search(&scenarios::two_transfers(), &[Rule::CheckNoForeignData]));
     }
-
-    /// The finder's own check only lets it clear the record.
-    #[test]
-    fn replicas_refuse_a_fenced_batch_anyway() {
-        assert_safe(search(&scenarios::batch(), &[Rule::SkipFencedBatches]));
-    }
 }
 
 /// Faults that the protocol has with all its rules. The page lists them, and a mend must move its test to `safe`.
-mod known_gap {
-    use super::*;
-
-    #[test]
-    fn a_record_that_arrives_after_the_wait_for_batches_may_be_half_done() {
-        assert_violated(search(&Scenario { has_late_record: true, ..scenarios::batch() }, &[]), Violation::HalfBatch);
-    }
-}
+mod known_gap {}

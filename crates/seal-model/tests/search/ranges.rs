@@ -48,10 +48,6 @@ fn siblings() -> Scenario {
     of_two(Scenario { writes: vec![Change::Sibling, Change::Sibling, Change::Replace], ..two_leaders() })
 }
 
-fn upgrade() -> Scenario {
-    Scenario { has_upgrade: true, has_read: true, rounds: 2, ..delete() }
-}
-
 fn resumed_after_restart() -> Scenario {
     Scenario { faults: vec![Fault::Unsynced], rounds: 2, may_resume: true, ..put_and_delete() }
 }
@@ -140,7 +136,6 @@ safe! {
     repair,
     snapshots,
     siblings,
-    upgrade,
     resumed_after_restart,
     damage,
     restored_among_strangers,
@@ -207,8 +202,6 @@ without! {
     joint_majority: JointMajority, restored_beside_new_voter() => Diverged;
     confirm_with_owner: ConfirmWithOwner, restored_after_lost_voters() => Diverged;
     tell_higher_seal: TellHigherSeal, read() => Resurrected;
-    old_read_knows_no_seal: OldReadKnowsNoSeal, upgrade() => Resurrected;
-    owners_know_format: OwnersKnowFormat, upgrade() => Resurrected;
     repair_under_one_ring: RepairUnderOneRing, repair_meets_move() => Resurrected;
     page_under_one_ring: PageUnderOneRing, fewer_copies() => Resurrected;
     take_schema: TakeSchema, there_and_back() => Resurrected;

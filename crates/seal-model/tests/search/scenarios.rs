@@ -9,7 +9,7 @@ use kula_seal_model::{
 };
 
 fn write(change: Change) -> WritePlan {
-    WritePlan { change, coordinator: N, level: Level::Quorum, hint_for: None, is_logged: false, is_retried: false }
+    WritePlan { change, coordinator: N, level: Level::Quorum, hint_for: None, is_retried: false }
 }
 
 fn hinted(change: Change) -> WritePlan {
@@ -83,10 +83,6 @@ pub fn late_guest_is_read() -> Scenario {
     Scenario { slow_read_at: Some(A), ..scenario }
 }
 
-pub fn batch() -> Scenario {
-    one_round(&[WritePlan { is_logged: true, ..hinted(Put) }, write(Delete)], &[done(1, &[A, B], &[])])
-}
-
 pub fn owner_fails() -> Scenario {
     with_any_fault_at_c(Scenario { has_late_state: true, ..put_and_delete() })
 }
@@ -98,10 +94,6 @@ pub fn owner_of_siblings_fails() -> Scenario {
 /// An owner with slow storage restarts, and so does the coordinator.
 pub fn restarts() -> Scenario {
     Scenario { restarting_nodes: vec![C, N], ..late_state() }
-}
-
-pub fn batch_meets_restart() -> Scenario {
-    Scenario { restarting_nodes: vec![N], ..batch() }
 }
 
 /// The second round leaves out the value, which the first one has brought to all owners.

@@ -16,7 +16,7 @@ use kula_access::{Change, Password, RoleOptions};
 use kula_clock::{Random, SeededEntropy};
 use kula_cql_protocol::client::{self, Client, Options};
 use kula_disk::{SimDisk, Survivors};
-use kula_extension::{Feed, FeedOptions, Feeds};
+use kula_extension::{Feed, FeedOptions};
 use kula_net::Net;
 use kula_node::{
     StartError, StartOptions, Threads, World, assemble,
@@ -213,11 +213,7 @@ impl Fleet {
 
     /// A new change feed of `a.t`.
     pub async fn feed(&self, machine: usize) -> Checked<Feed> {
-        let Handles { operator, keys, .. } = self.handles(machine)?;
-        Feeds::new(operator, keys.coordinators().clone())
-            .open(KEYSPACE, "t", FeedOptions::default())
-            .await
-            .map_err(text)
+        self.handles(machine)?.feeds.open(KEYSPACE, "t", FeedOptions::default()).await.map_err(text)
     }
 
     /// Plans a change of members at a node and commits it, without accepting a loss.

@@ -68,7 +68,7 @@ impl Plan {
             plan.operations.retain(|it| !matches!(it.command, Command::Table { command: TableCommand::Replay, .. }));
         }
         plan.operations.sort_by_key(|operation| operation.at);
-        plan
+        plan.with_drawn_format()
     }
 
     fn configure(&mut self, seal_every: Duration) {

@@ -68,6 +68,7 @@ pub(super) fn hosts(nodes: usize, shape: Shape, random: &mut Random) -> Vec<Host
     let (expect, seeds) = (u32::try_from(nodes).unwrap_or(1), nodes.min(3));
     (0..nodes)
         .map(|index| Host {
+            first_format: kula_placement::form::FORMAT_NEWEST,
             name: format!("n{}", index + 1),
             address: address(index),
             dc: "dc1".into(),

@@ -79,7 +79,7 @@ impl Process {
 
     fn settle_hints(&mut self, step: &mut Step) {
         let stored = self.wall();
-        self.handoff.service.dispatcher.follow_format(&self.ring);
+        self.handoff.service.dispatcher.follow_ring(&self.ring);
         match self.handoff.service.commit(stored) {
             Ok(committed) => committed.answers.into_iter().for_each(|answer| self.answer_hint(answer, step)),
             // The replies are dropped, because it is unknown what was written.

@@ -165,9 +165,6 @@ pub enum Message {
     FindHinted {
         reply: Reply<Vec<kula_handoff::Hinted>>,
     },
-    FindOwed {
-        reply: Reply<Option<NodeId>>,
-    },
     // Streaming.
     Streaming {
         event: Box<kula_streaming::machine::Event>,
@@ -332,7 +329,6 @@ impl Message {
             | Message::HintsLook { .. }
             | Message::HintsTick
             | Message::FindHinted { .. }
-            | Message::FindOwed { .. }
             | Message::DeliverHint { .. }
             | Message::Timer(Timer::Handoff) => Queue::Handoff,
             Message::Inbound { service: Service::Gossip, .. } => Queue::Gossip,
@@ -669,7 +665,6 @@ impl Process {
             Message::HintAnswered { target, ticket, outcome } => self.hint_answered(target, ticket, outcome, step),
             Message::HintsLook { target } => self.hints_look(target, step),
             Message::FindHinted { reply } => reply.send(self.handoff.service.dispatcher.hinted()),
-            Message::FindOwed { reply } => reply.send(self.handoff.service.first_owed()),
             Message::HintsTick => self.hints_tick(step),
             Message::Streaming { event } => self.streaming(*event, step),
             Message::Move { event } => self.move_event(*event, step),
@@ -770,10 +765,6 @@ impl Process {
     /// Index of the coordinator that a key is handed to.
     pub fn coordinator_of(&self, key: &kula_types::PartitionKey) -> usize {
         kula_coordinator::machine::coordinator_of(self.ring.token(key), self.coordinators.len())
-    }
-
-    pub fn coordinator_count(&self) -> usize {
-        self.coordinators.len()
     }
 
     fn reaches(&self, node: NodeId) -> bool {

@@ -85,7 +85,6 @@ impl Process {
                     step.later.push((0, Message::SettleReplica { shard, reply: all.reply(|()| true) }));
                 }
             }
-            Effect::FindOwed { reply } => step.later.push((0, Message::FindOwed { reply })),
             Effect::FindHinted { reply } => step.later.push((0, Message::FindHinted { reply })),
             Effect::CleanUp => step.later.push((0, kula_streaming::machine::Event::CleanUpExactly.into())),
             Effect::AdvanceSeals(advance) => {

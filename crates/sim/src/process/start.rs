@@ -37,6 +37,8 @@ pub struct Host {
     pub seeds: Vec<String>,
     pub expect: u32,
     pub partitions: u32,
+    /// The format of the first ring.
+    pub first_format: u8,
     pub storage: StorageConfig,
     pub coordinators: usize,
     pub sizes: Sizes,
@@ -191,6 +193,7 @@ pub fn start(
             kula_ring::Machine::new(MachineInit {
                 me: me.clone(),
                 join: Join {
+                    format_max: host.first_format,
                     seeds: host.seeds.clone(),
                     expect: Some(host.expect),
                     partitions: host.partitions,

@@ -20,7 +20,7 @@ use kula_transport::{Inbound, LinkState, Outbound, TransportError};
 use kula_types::{Actor, NodeId};
 use kula_wire::{
     Verb, decode, encode,
-    verbs::streaming::{AskProgress, AskReport, FetchFromPart, FetchWithin, Foreground},
+    verbs::streaming::{AskReport, FetchFromPart, FetchWithin, Foreground},
 };
 use std::{sync::Arc, time::Duration};
 
@@ -170,11 +170,6 @@ impl Process {
                     post.message(Event::Probed { probe, outcome: read.unwrap_or(Err(StorageError::ShuttingDown)) });
                 })));
                 step.later.push((0, Message::ForRepair { shard: usize::from(probe.shard), request }));
-            }
-            Effect::AskProgress { node } => {
-                self.ask(node, &AskProgress, limits::PROGRESS_TIMEOUT, step, move |progress| {
-                    post.message(Event::Reported { node, report: progress.map(Into::into) });
-                })
             }
             Effect::AskReport { node } => self.ask(node, &AskReport, limits::PROGRESS_TIMEOUT, step, move |report| {
                 post.message(Event::Reported { node, report });

@@ -58,7 +58,6 @@ impl Values {
 
 impl Process {
     pub(super) fn start_values(&mut self, step: &mut Step) {
-        self.follow_format();
         self.announce(self.values.ring.announcement());
         self.ring_tick(step);
         self.tell_shards(step);
@@ -266,18 +265,7 @@ impl Process {
         });
     }
 
-    /// Lets the shards write what the cluster's format allows, as `MembershipActor` does.
-    fn follow_format(&mut self) {
-        if self.ring.forgets_history() {
-            for machine in &mut self.storage.shards {
-                machine.use_newest_format();
-                machine.append_to_manifest();
-            }
-        }
-    }
-
     pub(super) fn look_at_members(&mut self, step: &mut Step) {
-        self.follow_format();
         let Changes { admission, members, bind } = self.member_tracker.look(&self.ring, &self.membership);
         self.admit(admission, step);
         if let Some(Members { voters, others }) = members {

@@ -66,9 +66,9 @@ impl Outbox {
 impl Cluster for Outbox {
     type Error = ();
 
-    fn epoch_at(&self, table: &Table, key: &PartitionKey) -> Option<u32> {
-        let (ring, schema) = self.known.borrow().clone()?;
-        Some(schema.current(table.id).map_or(table, |table| table).seal_at(ring.token(key)).epoch())
+    fn epoch_at(&self, table: &Table, key: &PartitionKey) -> u32 {
+        let Some((ring, schema)) = self.known.borrow().clone() else { return table.seal.epoch() };
+        schema.current(table.id).map_or(table, |table| table).seal_at(ring.token(key)).epoch()
     }
 
     async fn read_slot(&self, _: &Arc<Table>, slot: &PartitionKey) -> Answer {

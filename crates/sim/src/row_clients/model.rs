@@ -351,6 +351,8 @@ pub struct Asked {
     /// The cluster's timestamp that a logged batch has put into its changes.
     pub of_batch: Option<Timestamp>,
     pub has_ttl: bool,
+    /// Whether values decide between writes with one client timestamp. They do once the upgrade is finalized.
+    pub has_ties_by_value: bool,
 }
 
 /// Whether a mutation brings these changes and nothing else, all without a date of their own under one date. Lifetimes
@@ -395,7 +397,8 @@ fn comparable(mut delta: Partition) -> Partition {
 }
 
 fn delta_of(change: &RowChange, date: Timestamp, mid: Dot, asked: Asked) -> Partition {
-    let is_of_client = change.timestamp.or(asked.given).is_some_and(|given| Some(given) != asked.of_batch);
+    let is_of_client =
+        asked.has_ties_by_value && change.timestamp.or(asked.given).is_some_and(|given| Some(given) != asked.of_batch);
     let date = change.timestamp.unwrap_or(date);
     let key = if is_of_client { Key::of_client(date, mid, None) } else { Key::of(date, mid) };
     let delete = Key::delete_in(date, mid.epoch());

@@ -43,7 +43,6 @@ struct Node {
     outbox: RefCell<Vec<(Asked, Consistency)>>,
     table: RefCell<Arc<Table>>,
     now: Cell<Timestamp>,
-    forgets_history: Cell<bool>,
     minter: Rc<RefCell<Minter>>,
 }
 
@@ -74,14 +73,6 @@ impl Cluster for Node {
 
     async fn write(&self, _: &Target, delta: Delta, level: Consistency) -> Result<WriteAnswer, CoordinatorError> {
         self.ask(level, |slot| Asked::Write(delta, slot)).await
-    }
-
-    fn has_epochs(&self) -> bool {
-        true
-    }
-
-    fn forgets_history(&self) -> bool {
-        self.forgets_history.get()
     }
 
     /// Any answer is safe, so one process in three always gives the wrong one, and its subtotals meet the others' folds.
@@ -166,14 +157,8 @@ impl Typed {
         let minter =
             self.minters.entry(process.boot).or_insert_with(|| Rc::new(Minter::new(Actor(process.boot)).into()));
         let (table, now) = (table(world, TYPED).into(), Timestamp::MIN.into());
-        let node = Rc::new(Node {
-            boot: process.boot,
-            outbox: RefCell::default(),
-            table,
-            now,
-            forgets_history: Cell::new(false),
-            minter: Rc::clone(minter),
-        });
+        let node =
+            Rc::new(Node { boot: process.boot, outbox: RefCell::default(), table, now, minter: Rc::clone(minter) });
         self.works.push(Work { process, change, future: Box::pin(work(Rc::clone(&node))), node, is_due: true });
     }
 
@@ -351,7 +336,6 @@ impl RowClients {
             work.is_due = false;
             let known = process.schema.table(work.node.table.borrow().id).cloned();
             known.into_iter().for_each(|table| drop(work.node.table.replace(table)));
-            work.node.forgets_history.set(process.ring.forgets_history());
             work.node.now.set(stamp(world.time_at(work.process.machine)));
             match inside(|| work.future.as_mut().poll(&mut task::Context::from_waker(Waker::noop()))) {
                 Poll::Ready(ended) => self.typed.ended(world, work.change, ended),

@@ -261,9 +261,12 @@ fn is_epoch_overtaken(world: &World, OperationState { request, wanted, .. }: &Op
 fn wrong_mutation(world: &World, going: &OperationState) -> Option<String> {
     let Wanted { write, ttl, of_batch, .. } = &going.wanted;
     let mut sent = mutations_of(world, &going.wanted.key(), going.request.number);
-    let asked =
-        model::Asked { given: going.wanted.given(), of_batch: of_batch.map(|it| it.date), has_ttl: ttl.is_some() };
-    let wrong = sent.find(|sent| !model::brings(sent, &write.changes, asked))?;
+    let (given, of_batch, has_ttl) = (going.wanted.given(), of_batch.map(|it| it.date), ttl.is_some());
+    let brings = |sent, has_ties_by_value| {
+        model::brings(sent, &write.changes, model::Asked { given, of_batch, has_ttl, has_ties_by_value })
+    };
+    let wrong =
+        sent.find(|sent| !(brings(sent, true) || (crate::upgrade::began_older(world) && brings(sent, false))))?;
     Some(format!("was sent with other changes than its client's: {:?} for {:?}", wrong.delta, write.changes))
 }
 

@@ -16,18 +16,14 @@ use kula_actor::{ActorRef, KulaContext, Lost, Reply};
 use kula_clock::Clock;
 use kula_disk::log::Position;
 use slog::Logger;
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 pub struct CommitLogActor {
     machine: CommitLogMachine,
     clock: Arc<dyn Clock>,
     shards: BTreeMap<u16, ActorRef<ShardActor>>,
     copier: Copier,
-    /// The mutex is never locked. It keeps this released type `Sync`, which a `Reply` is not.
-    watches: Mutex<Watches>,
+    watches: Watches,
     /// As it was logged last.
     is_disk_scarce: bool,
     /// As the shards were told last.
@@ -77,7 +73,7 @@ impl CommitLogActor {
         logger: Logger,
     ) -> Self {
         let machine = CommitLogMachine::new(log, sync, clock.mono());
-        let (shards, watches) = (BTreeMap::new(), Mutex::default());
+        let (shards, watches) = (BTreeMap::new(), Watches::default());
         CommitLogActor {
             machine,
             clock,
@@ -89,10 +85,6 @@ impl CommitLogActor {
             metrics,
             logger,
         }
-    }
-
-    fn watches(&mut self) -> &mut Watches {
-        self.watches.get_mut().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn step(&mut self, event: CommitLogEvent, ctx: &mut KulaContext<Self>) {
@@ -152,7 +144,7 @@ impl CommitLogActor {
 
     fn write(&mut self, ctx: &mut KulaContext<Self>) {
         self.step(CommitLogEvent::Write, ctx);
-        self.watches().written();
+        self.watches.written();
     }
 
     fn tick(&mut self, ctx: &mut KulaContext<Self>) {
@@ -187,7 +179,7 @@ impl Handler<Append> for CommitLogActor {
 
     fn handle(&mut self, append: Append, ctx: &mut Self::Context) {
         let records = append.take();
-        if self.watches().gathered(&records.changes) {
+        if self.watches.gathered(&records.changes) {
             ctx.after_drain(Self::write);
         }
         self.step(CommitLogEvent::Append { records }, ctx);
@@ -211,8 +203,8 @@ impl Handler<AwaitChanges> for CommitLogActor {
     type Result = ();
 
     fn handle(&mut self, AwaitChanges { mut query, wait, reply }: AwaitChanges, ctx: &mut Self::Context) {
-        let Some(watch) = self.watches().add(&query, reply) else { return };
-        ctx.run_later(wait, move |actor, _| actor.watches().end(watch));
+        let Some(watch) = self.watches.add(&query, reply) else { return };
+        ctx.run_later(wait, move |actor, _| actor.watches.end(watch));
         // The watch sees only later appends, so a read looks for the earlier ones.
         if self.machine.gathers_change_of(query.table) {
             self.write(ctx);
@@ -232,7 +224,7 @@ impl Handler<Watch> for CommitLogActor {
     type Result = ();
 
     fn handle(&mut self, watch: Watch, _: &mut Self::Context) {
-        self.watches().end(watch);
+        self.watches.end(watch);
     }
 }
 

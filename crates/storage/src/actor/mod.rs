@@ -10,7 +10,6 @@ mod commit_log;
 mod identity;
 mod losses;
 mod read_costs;
-pub(crate) mod released;
 mod shard;
 mod watches;
 mod worker;

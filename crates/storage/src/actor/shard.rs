@@ -15,7 +15,7 @@ use crate::engine::sstable::BlockTerms;
 use crate::{
     CleanUp, ClosedRequest, CompareCopies, ConfigureTables, Drain, DropTables, FindSstables, Flush, GetFootprints,
     GetLarge, GetNewest, GetTableSizes, ReadRange, RepairRequest, RunCommand, SetDropped, Settle, ShardReads,
-    ShardSearch, ShardWrites, SnapshotTables, Statistics, SteerCommand, StorageError, UseNewestFormat, WritesChecked,
+    ShardSearch, ShardWrites, SnapshotTables, Statistics, SteerCommand, StorageError, WritesChecked,
     engine::{ChangeKind, Job, LossSearch, SpaceStatus},
     limits,
     machine::{Effect, ShardMachine, WaitingRead},
@@ -633,22 +633,6 @@ impl Handler<GetFootprints> for ShardActor {
 
     fn handle(&mut self, GetFootprints { reply }: GetFootprints, _: &mut Self::Context) {
         reply.send(self.machine.footprints());
-    }
-}
-
-impl Handler<UseNewestFormat> for ShardActor {
-    type Result = ();
-
-    fn handle(&mut self, _: UseNewestFormat, _: &mut Self::Context) {
-        self.machine.use_newest_format();
-    }
-}
-
-impl Handler<crate::AppendToManifest> for ShardActor {
-    type Result = ();
-
-    fn handle(&mut self, _: crate::AppendToManifest, _: &mut Self::Context) {
-        self.machine.append_to_manifest();
     }
 }
 

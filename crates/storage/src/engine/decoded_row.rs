@@ -72,8 +72,8 @@ impl leaves::Leaf for Leaf {
         self.cells.len() > LEAF_CELLS_MAX
     }
 
-    fn split(&mut self, (): ()) -> Vec<(CellId, Leaf)> {
-        let (mut lower, mut cells) = (Vec::new(), mem::take(&mut self.cells).into_iter());
+    fn split(&mut self, (): ()) -> super::leaves::Lower<Leaf> {
+        let (mut lower, mut cells) = (smallvec::SmallVec::new(), mem::take(&mut self.cells).into_iter());
         while cells.len() > LEAF_CELLS_MAX {
             let leaf = Leaf::of(sorted(cells.by_ref().take(LEAF_CELLS_MAX / 2).collect()));
             // The path is copied, because the bound outlives the cell and its buffer.

@@ -227,11 +227,7 @@ impl FlushJob {
         pace: &mut dyn FnMut(usize),
     ) -> Result<Option<SstableMeta>, FlushError> {
         let log = self.memtable.until().map(|until| LogSpan { first: self.edit.flushed, last: until });
-        let options = WriteOptions {
-            log,
-            format: self.settings.format,
-            ..WriteOptions::new(table, self.settings.compression(table))
-        };
+        let options = WriteOptions { log, ..WriteOptions::new(table, self.settings.compression(table)) };
         let table_floor = self.settings.floor(table);
         let mut writer = None;
         for (key, mut partition) in self.memtable.scan(table, Bound::Unbounded) {

@@ -25,8 +25,11 @@ pub(super) trait Leaf: Clone + Default {
     fn weight(&self) -> Self::Weight;
     fn is_full(&self) -> bool;
     /// Moves the lower items of a full leaf to new leaves, each with its bound. None of those is empty.
-    fn split(&mut self, cursor: Self::Cursor) -> Vec<(Self::Bound, Self)>;
+    fn split(&mut self, cursor: Self::Cursor) -> Lower<Self>;
 }
+
+/// The leaves that a split has made. Nearly every split makes one.
+pub(super) type Lower<L> = smallvec::SmallVec<[(<L as Leaf>::Bound, L); 1]>;
 
 type Bounds<'a, L> = (Bound<&'a <L as Leaf>::Key>, Bound<&'a <L as Leaf>::Key>);
 
@@ -54,7 +57,7 @@ fn bytes_of<L: Leaf>(bound: &L::Bound, leaf: &L) -> usize {
 
 impl<L: Leaf> Leaves<L> {
     pub fn of(mut last: L) -> Self {
-        let lower = if last.is_full() { last.split(L::Cursor::default()) } else { Vec::new() };
+        let lower = if last.is_full() { last.split(L::Cursor::default()) } else { Lower::<L>::new() };
         let mut leaves = Leaves { last, ..Leaves::default() };
         leaves.insert(lower);
         leaves
@@ -104,7 +107,7 @@ impl<L: Leaf> Leaves<L> {
         }
     }
 
-    fn insert(&mut self, leaves: Vec<(L::Bound, L)>) {
+    fn insert(&mut self, leaves: Lower<L>) {
         for (bound, leaf) in leaves {
             self.bounded_bytes += bytes_of(&bound, &leaf);
             self.bounded_weight = self.bounded_weight + leaf.weight();
@@ -206,7 +209,7 @@ mod tests {
             self.len() > ITEMS_MAX
         }
 
-        fn split(&mut self, (): ()) -> Vec<(u8, Self)> {
+        fn split(&mut self, (): ()) -> Lower<Self> {
             let next = || self.is_full().then(|| (self[2], self.drain(..2).collect()));
             std::iter::from_fn(next).collect()
         }

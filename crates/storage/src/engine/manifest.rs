@@ -370,13 +370,12 @@ mod tests {
     }
 
     #[test]
-    fn edits_are_appended_only_in_format_6_and_a_shrunken_manifest_frees_its_room() {
+    fn edits_are_appended_and_a_shrunken_manifest_frees_its_room() {
         let disk = kula_disk::SimDisk::new(1);
         disk.create_dir("shard-002").unwrap();
         let mut live = LiveManifest::new(Manifest { tables: (0..500).map(numbered).collect(), ..manifest(0, 0) });
-        let mut writer = ManifestWriter::new(&live);
+        let writer = ManifestWriter::new(&live);
         for number in 0..40_u8 {
-            writer.appends = number >= 5;
             let (old, new) = (numbered(number.into()), numbered(500 + u128::from(number)));
             let edit = ManifestEdit { removed: vec![old.file], put: vec![new], ..ManifestEdit::after(&live) };
             writer.write(&disk, &edit).unwrap();
@@ -384,7 +383,7 @@ mod tests {
             assert_eq!((live.get(old.file), live.get(new.file), live.tables.len()), (None, Some(&new), 500));
             assert_eq!(Manifest::read(&disk, 2).unwrap().unwrap(), *live);
             let file = journal::read(&disk, "shard-002/manifest", FORMAT_1, 1).unwrap().unwrap();
-            assert_eq!((file.has_journal, file.records.len()), (writer.appends, number.saturating_sub(5).into()));
+            assert_eq!((file.has_journal, file.records.len()), (true, number.into()));
         }
         let removed = live.tables.iter().map(|meta| meta.file).collect();
         writer.write(&disk, &ManifestEdit { removed, ..ManifestEdit::after(&live) }).unwrap();

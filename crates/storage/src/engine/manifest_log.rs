@@ -1,4 +1,4 @@
-//! Changes of a manifest, in memory and on disk. From cluster format 6 on, their cost does not depend on its size.
+//! Changes of a manifest, in memory and on disk. Their cost does not depend on its size.
 //!
 //! A shard and its `ManifestWriter` each keep a copy of the manifest and apply the same edits, so no job copies it. The
 //! bytes of an edit are in `docs/format/manifest.md`.
@@ -45,8 +45,6 @@ pub(crate) struct LiveManifest {
 #[derive(Clone)]
 pub(crate) struct ManifestWriter {
     pub shard: u16,
-    /// Whether the cluster's format allows a journal. Otherwise each edit replaces the file.
-    pub appends: bool,
     stored: Arc<Mutex<Stored>>,
 }
 
@@ -171,7 +169,7 @@ impl Deref for LiveManifest {
 impl ManifestWriter {
     pub fn new(manifest: &LiveManifest) -> ManifestWriter {
         let stored = Stored { manifest: manifest.clone(), journal: None, checkpoint_sstables: 0 };
-        ManifestWriter { shard: manifest.shard, appends: false, stored: Arc::new(Mutex::new(stored)) }
+        ManifestWriter { shard: manifest.shard, stored: Arc::new(Mutex::new(stored)) }
     }
 
     /// Makes an edit durable. After an error the file has the manifest with or without it, until the next write.
@@ -191,12 +189,9 @@ impl ManifestWriter {
         }
         let mut manifest = stored.manifest.clone();
         manifest.apply(edit);
-        let mut journal = self.appends.then(|| Journal::new(layout::manifest(self.shard), manifest.format()));
-        match &mut journal {
-            Some(journal) => journal.checkpoint(disk, &manifest.payload()?)?,
-            None => manifest.write(disk)?,
-        }
-        *stored = Stored { checkpoint_sstables: manifest.tables.len(), manifest, journal };
+        let mut journal = Journal::new(layout::manifest(self.shard), manifest.format());
+        journal.checkpoint(disk, &manifest.payload()?)?;
+        *stored = Stored { checkpoint_sstables: manifest.tables.len(), manifest, journal: Some(journal) };
         Ok(())
     }
 }

@@ -33,8 +33,6 @@ type Partitions = TokenMap<Entry>;
 pub struct Memtable {
     tables: BTreeMap<TableId, Partitions>,
     heap_bytes: usize,
-    /// Bytes of all records that were joined, also of those that later ones have replaced.
-    joined_bytes: usize,
     /// Upper bound for the siblings of each cell.
     siblings_max: Siblings,
     /// The highest timestamp that has arrived in any partition.
@@ -82,7 +80,6 @@ impl Memtable {
     pub fn join(&mut self, until: Position, mutation: Mutation, encoded_bytes: usize, now: Mono) {
         assert!(self.until.is_none_or(|last| last <= until), "the records of a shard enter in log order");
         self.until = Some(until);
-        self.joined_bytes = self.joined_bytes.saturating_add(encoded_bytes);
         let Mutation { table, token, key, delta, .. } = mutation;
         let mut new_bytes = 0;
         let entry = self.tables.entry(table).or_default().get_or_insert_with(token, key.as_bytes(), || {
@@ -195,11 +192,6 @@ impl Memtable {
     /// Frees the partitions one by one, and calls `pause` after each.
     pub(super) fn free(self, mut pause: impl FnMut()) {
         self.tables.into_values().for_each(|partitions| partitions.free(&mut pause));
-    }
-
-    /// Estimate of the bytes of the encoded contents.
-    pub fn plain_bytes(&self) -> usize {
-        self.joined_bytes.min(self.heap_bytes)
     }
 
     /// The rows that have taken `SIZE_NOTED_FROM` bytes of memory.

@@ -37,8 +37,8 @@ impl Leaf for RangeFloors {
         self.iter().len() > LEAF_STEPS_MAX
     }
 
-    fn split(&mut self, (): ()) -> Vec<(ClusteringKey, RangeFloors)> {
-        let (mut lower, mut rest) = (Vec::new(), Slice::all());
+    fn split(&mut self, (): ()) -> super::leaves::Lower<RangeFloors> {
+        let (mut lower, mut rest) = (smallvec::SmallVec::new(), Slice::all());
         while let covers = self.covered(&rest, LEAF_STEPS_MAX / 2, false)
             && let Bound::Excluded(bound) = &covers.to
         {

@@ -49,8 +49,6 @@ pub struct ScrubJob {
     /// Generation of the new SSTable, if one is written.
     pub generation: u64,
     pub compression: Compression,
-    /// Format of the new SSTable.
-    pub format: u16,
     /// Damaged blocks whose loss the operator accepted.
     pub given_up: BTreeSet<BlockId>,
     /// Whether damaged blocks become damaged ranges of the manifest.
@@ -92,7 +90,7 @@ impl ScrubJob {
     /// Writes the readable data to a new SSTable and makes it durable. Fails if that loses a block that was not given
     /// up.
     fn write_anew(&self, disk: &dyn Disk, directory: &str, file: FileId) -> Result<Scrubbed, SstableError> {
-        let options = WriteOptions { format: self.format, ..WriteOptions::new(self.meta.table, self.compression) };
+        let options = WriteOptions::new(self.meta.table, self.compression);
         let rebuild = Rebuild { disk, prefix: directory, file, generation: self.generation, options };
         let Rebuilt { table: added, damage, .. } = rebuild.run(&self.meta)?;
         let lost: Vec<DamagedBlock> = damage.iter().map(DamagedBlock::of).collect();

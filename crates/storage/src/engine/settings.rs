@@ -3,9 +3,7 @@
 use super::SecondariesByTable;
 use kula_index::Secondary;
 use kula_lattice::{ColumnSet, Partition};
-use kula_types::{
-    ColumnId, Compression, Horizon, Horizons, Key, TableCompression, TableId, TableSettings, Timestamp, Token,
-};
+use kula_types::{Compression, Horizon, Horizons, Key, TableCompression, TableId, TableSettings, Timestamp, Token};
 use std::{
     collections::BTreeMap,
     sync::{
@@ -35,9 +33,6 @@ impl From<Arc<BTreeMap<TableId, TableSettings>>> for SchemaSettings {
         SchemaSettings { tables, ..SchemaSettings::default() }
     }
 }
-
-/// The ids of each table's dropped columns, in order.
-pub type DroppedColumns = BTreeMap<TableId, Arc<[ColumnId]>>;
 
 /// The dropped columns of each table, with those that the schema has forgotten.
 pub type ColumnsByTable = BTreeMap<TableId, ColumnSet>;
@@ -76,8 +71,6 @@ pub struct SettingsByTable {
     schema: SchemaSettings,
     pub(super) dropped_columns: Arc<ColumnsByTable>,
     pub(super) indexes: Arc<SecondariesByTable>,
-    /// The format of new SSTables.
-    pub(super) format: u16,
 }
 
 impl SettingsByTable {
@@ -87,7 +80,6 @@ impl SettingsByTable {
             schema: SchemaSettings::default(),
             dropped_columns: Arc::default(),
             indexes: Arc::default(),
-            format: super::sstable::FORMAT_BEFORE_FINALIZE,
         }
     }
 

@@ -541,8 +541,7 @@ impl Shard {
     pub fn scrub(&self, file: FileId, given_up: BTreeSet<BlockId>) -> Option<ScrubJob> {
         let meta = *self.manifest.get(file)?;
         let (generation, compression) = (self.next_generation(), self.settings.compression(meta.table));
-        let format = self.settings.format;
-        Some(ScrubJob { shard: self.index, meta, generation, compression, format, given_up, isolates: false })
+        Some(ScrubJob { shard: self.index, meta, generation, compression, given_up, isolates: false })
     }
 
     pub fn live(&self) -> &[SstableMeta] {
@@ -563,21 +562,6 @@ impl Shard {
         self.settings.set(settings);
         changed.into_iter().for_each(|table| self.change_sstables(table, |_| ()));
         self.trees.set_seals(|table| self.settings.purged(table));
-    }
-
-    /// Lets flushes and merges write the newest format that the cluster allows, which must have format 4 or later.
-    pub fn use_newest_format(&mut self) {
-        self.settings.format =
-            if self.writer.appends { super::sstable::FORMAT_VERSION } else { super::sstable::FORMAT_DENSE };
-    }
-
-    /// Lets flushes and merges append their edits to the manifest, which needs cluster format 6. That also allows narrow
-    /// blocks in `use_newest_format`, whichever call comes first.
-    pub fn append_to_manifest(&mut self) {
-        self.writer.appends = true;
-        if self.settings.format == super::sstable::FORMAT_DENSE {
-            self.use_newest_format();
-        }
     }
 
     /// Number of live SSTables whose filter is damaged.
@@ -780,9 +764,7 @@ impl Shard {
         let bytes = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);
         let in_memory = self.active.tables().chain(self.frozen.iter().flat_map(|frozen| frozen.tables()));
         let only_in_memory: BTreeSet<TableId> = in_memory.filter(|table| !self.tables.contains_key(table)).collect();
-        let in_memtables = self.active.plain_bytes() + self.frozen.as_ref().map_or(0, |frozen| frozen.plain_bytes());
         ShardStatistics {
-            plain_bytes: self.totals.plain_bytes + bytes(in_memtables),
             memtable_bytes: bytes(self.active.heap_bytes()),
             frozen_bytes: bytes(self.frozen.as_ref().map_or(0, |frozen| frozen.heap_bytes())),
             pending_bytes: 0,
@@ -803,28 +785,4 @@ fn largest_overlap(spans: impl Iterator<Item = (Token, Token)>) -> usize {
     // before it, minus those that end before it.
     let ended = |token: Token| lasts.partition_point(|last| *last < token);
     (1..).zip(&firsts).map(|(begun, first)| begun - ended(*first)).max().unwrap_or(0)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::engine::sstable::{FORMAT_BEFORE_FINALIZE, FORMAT_DENSE, FORMAT_VERSION};
-
-    #[test]
-    fn narrow_blocks_need_both_permissions_in_any_order() {
-        let formats = |permissions: [fn(&mut Shard); 2]| {
-            let config = crate::StorageConfig { shards: Some(1), ..Default::default() };
-            let clock = kula_clock::ManualClock::at(Timestamp::from_micros(1).unwrap());
-            let mut opened = crate::open(Arc::new(kula_disk::SimDisk::new(1)), &config, &clock, Loss::Refuse).unwrap();
-            permissions.map(|permit| {
-                permit(&mut opened.engine.shards[0]);
-                opened.engine.shards[0].settings.format
-            })
-        };
-        assert_eq!(formats([Shard::use_newest_format, Shard::append_to_manifest]), [FORMAT_DENSE, FORMAT_VERSION]);
-        assert_eq!(
-            formats([Shard::append_to_manifest, Shard::use_newest_format]),
-            [FORMAT_BEFORE_FINALIZE, FORMAT_VERSION]
-        );
-    }
 }

@@ -36,8 +36,8 @@ impl Sharding {
         }
     }
 
-    /// Whether the directory has stripes, which releases before cluster format 4 cannot read.
-    pub fn is_striped(self) -> bool {
+    /// Whether the directory has stripes. One from before cluster format 4 has none.
+    fn is_striped(self) -> bool {
         self.bits & STRIPED != 0
     }
 

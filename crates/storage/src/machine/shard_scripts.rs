@@ -270,7 +270,7 @@ fn without_ids(text: &str) -> String {
 }
 
 fn run(script: &str) -> String {
-    let mut shard = Script::on(SimDisk::new(1));
+    let mut shard = Script::on(SimDisk::new(1).keeping_files_apart());
     let mut keys = Vec::new();
     for line in script.lines() {
         if let Some(written) = line.strip_prefix("write ") {
@@ -310,7 +310,7 @@ const KEYS: [&str; 8] = ["1", "2", "3", "4", "5", "6", "7", "8"];
 
 /// A shard with four SSTables of the same keys, restarted after a merge has finished the pieces of the first two keys.
 fn partly_merged() -> (Script, Vec<SstableMeta>) {
-    let mut script = Script::on(SimDisk::new(1));
+    let mut script = Script::on(SimDisk::new(1).keeping_files_apart());
     for _ in 0..4 {
         script.line(&format!("write {}", KEYS.join(" ")));
         script.line("flush");
@@ -367,7 +367,7 @@ fn damage_in_what_a_merge_has_used_up_makes_nothing_unknown() {
 /// Otherwise a retry would find the record at enough owners, and take the date that they never checked for settled.
 #[test]
 fn a_hint_that_newer_data_hides_leaves_no_record_of_its_operation() {
-    let mut script = Script::on(SimDisk::new(1));
+    let mut script = Script::on(SimDisk::new(1).keeping_files_apart());
     script.line("write 1");
     let hint = |key: &DecoratedKey, seconds: i64| {
         let mid = Dot::new(Actor(8), 0, 1).unwrap();
@@ -390,7 +390,7 @@ fn a_hint_that_newer_data_hides_leaves_no_record_of_its_operation() {
 
 #[test]
 fn a_commit_log_that_is_nearly_full_refuses_only_the_table_that_writes_much() {
-    let mut machine = Script::on(SimDisk::new(1)).machine;
+    let mut machine = Script::on(SimDisk::new(1).keeping_files_apart()).machine;
     let (key, much) = (key("1"), machine.shard().flush_bytes() / crate::limits::LIGHT_TABLE_SHARE);
     let mut sequence = 0;
     let mut refusals = |machine: &mut ShardMachine| {
@@ -414,7 +414,7 @@ fn a_commit_log_that_is_nearly_full_refuses_only_the_table_that_writes_much() {
 /// A node that stood still sends it after a retry through another node was acknowledged, and perhaps replaced.
 #[test]
 fn a_second_try_of_a_request_makes_no_second_sibling() {
-    let mut script = Script::on(SimDisk::new(1));
+    let mut script = Script::on(SimDisk::new(1).keeping_files_apart());
     let key = key("1");
     let sibling = |sequence: u64, operation: u8| {
         let mid = Dot::new(Actor(8), 0, sequence).unwrap();
@@ -434,7 +434,7 @@ fn a_second_try_of_a_request_makes_no_second_sibling() {
 
 #[test]
 fn a_read_that_failed_once_does_not_leave_the_only_copy_damaged() {
-    let mut script = Script::on(SimDisk::new(1));
+    let mut script = Script::on(SimDisk::new(1).keeping_files_apart());
     ["write 1", "flush", "run all", "damage data 0"].into_iter().for_each(|line| script.line(line));
     let error = script.machine.shard().read(TABLE, &key("1"), &Slice::all()).unwrap_err();
     script.machine.met(&error);
@@ -452,7 +452,7 @@ fn a_read_that_failed_once_does_not_leave_the_only_copy_damaged() {
 
 #[test]
 fn merges_of_small_sstables_end_although_a_tiny_reserve_keeps_their_pieces_small() {
-    let mut script = Script::on(SimDisk::new(1));
+    let mut script = Script::on(SimDisk::new(1).keeping_files_apart());
     script.machine.merges.piece_bytes = 1 << 30;
     let space = crate::engine::SpaceStatus { reserve_bytes: 1, ..Default::default() };
     script.event(|machine, lowest, effects| machine.disk_has(space, Mono::default(), lowest, effects));
@@ -472,7 +472,7 @@ fn merges_of_small_sstables_end_although_a_tiny_reserve_keeps_their_pieces_small
 
 #[test]
 fn the_sstables_that_a_merge_has_replaced_are_closed_on_another_thread() {
-    let mut script = Script::on(SimDisk::new(1));
+    let mut script = Script::on(SimDisk::new(1).keeping_files_apart());
     ["write 1", "flush", "run all", "write 1", "flush", "run all", "compact", "run"]
         .into_iter()
         .for_each(|line| script.line(line));
@@ -488,7 +488,7 @@ fn the_sstables_that_a_merge_has_replaced_are_closed_on_another_thread() {
 
 #[test]
 fn a_flushed_memtable_is_freed_in_steps() {
-    let mut script = Script::on(SimDisk::new(1));
+    let mut script = Script::on(SimDisk::new(1).keeping_files_apart());
     ["write 1 2 3 4 5", "flush"].into_iter().for_each(|line| script.line(line));
     let (mut job, mut effects, mut pauses) = (script.jobs.pop_front().unwrap(), Vec::new(), 0);
     let outcome = job.run(&script.disk, &mut |_| ControlFlow::Continue(()));
@@ -503,7 +503,7 @@ fn a_flushed_memtable_is_freed_in_steps() {
 
 #[test]
 fn a_flush_is_urgent_once_writes_catch_up_with_it_or_the_log_waits_for_it() {
-    let mut script = Script::on(SimDisk::new(1));
+    let mut script = Script::on(SimDisk::new(1).keeping_files_apart());
     for is_for_log in [true, false] {
         (100..180).for_each(|key| script.write(&key.to_string(), None));
         ["flush", "write 1 2"].into_iter().for_each(|line| script.line(line));

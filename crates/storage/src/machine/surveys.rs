@@ -36,16 +36,6 @@ impl ShardMachine {
         self.shard.drop_columns(dropped);
     }
 
-    /// As `Shard::use_newest_format`.
-    pub fn use_newest_format(&mut self) {
-        self.shard.use_newest_format();
-    }
-
-    /// As `Shard::append_to_manifest`.
-    pub fn append_to_manifest(&mut self) {
-        self.shard.append_to_manifest();
-    }
-
     /// Begins the surveys that are due. The caller repeats this every `limits::SURVEY_EVERY`.
     pub fn survey(&mut self, now: Mono, lowest_clock: Option<Timestamp>, effects: &mut Vec<Effect>) {
         self.row_sizes.tick(now, lowest_clock);

@@ -25,8 +25,13 @@ const UPPER_HALF: TokenSpan = TokenSpan { first: Token(0), last: Token::MAX };
 
 /// A storage with room for some hundred values.
 fn started(disk: &SimDisk) -> OneThread {
-    let config =
-        StorageConfig { memtable_heap: 4 << 20, commitlog_total: 4 << 20, commitlog_segment: 256 << 10, ..tiny() };
+    let config = StorageConfig {
+        memtable_heap: 4 << 20,
+        commitlog_total: 4 << 20,
+        commitlog_segment: 256 << 10,
+        compression: kula_storage::engine::sstable::Compression::None,
+        ..tiny()
+    };
     let opened = open(Arc::new(disk.clone()), &config, &clock(), Loss::Refuse).unwrap();
     OneThread::start_with_pieces(disk, opened, 5_000).unwrap()
 }

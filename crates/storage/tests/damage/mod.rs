@@ -43,7 +43,7 @@ fn mutation_of(number: u8) -> (Mutation, bytes::Bytes) {
     (Mutation::decode(&encoded).unwrap(), encoded)
 }
 
-/// Writes so many keys from `first` on, ten of them to a block, and flushes.
+/// Writes so many keys from `first` on, about 28 of them to a block, and flushes.
 fn write(storage: &mut OpenedStorage, first: u8, count: u8) {
     for number in first..first + count {
         storage.engine.apply(vec![mutation_of(number)]).unwrap();
@@ -65,7 +65,7 @@ fn unknown(storage: &OpenedStorage) -> BTreeSet<u8> {
 }
 
 fn filled() -> SimDisk {
-    let disk = SimDisk::new(1);
+    let disk = SimDisk::new(1).keeping_files_apart();
     write(&mut open_on(&disk).unwrap(), 0, KEYS);
     disk
 }
@@ -91,7 +91,7 @@ fn a_zeroed_beginning_of_the_data_hides_its_first_block_alone() {
     let storage = open_on(&disk).unwrap();
     assert_eq!(outcomes(&storage), BTreeSet::from(["table_mended"]));
     let hidden = unknown(&storage);
-    assert!((5..15).contains(&hidden.len()) && hidden.iter().copied().eq(0..=*hidden.last().unwrap()), "{hidden:?}");
+    assert!((15..35).contains(&hidden.len()) && hidden.iter().copied().eq(0..=*hidden.last().unwrap()), "{hidden:?}");
     drop(storage);
     let mut header = [0; 4];
     disk.open(&name, Access::Read).unwrap().read_exact_at(&mut header, 0).unwrap();
@@ -111,7 +111,7 @@ fn a_damaged_block_stays_unknown_when_its_table_must_be_written_anew() {
         disk.unlink(&table_files(&disk, "shard-000", suffix).remove(0)).unwrap();
         let mut storage = open_on(&disk).unwrap();
         let hidden = unknown(&storage);
-        assert!((5..15).contains(&hidden.len()), "{suffix}: {hidden:?}");
+        assert!((15..35).contains(&hidden.len()), "{suffix}: {hidden:?}");
         assert_eq!(outcomes(&storage), BTreeSet::from(["table_damaged"]), "{suffix}");
         // Merges and restarts change nothing, nor does an accepted loss of something else.
         for _ in 0..6 {
@@ -293,7 +293,7 @@ fn a_write_below_what_a_lost_block_may_hold_is_refused() {
     disk.unlink(&table_files(&disk, "shard-000", "-Index.db").remove(0)).unwrap();
     let storage = open_on(&disk).unwrap();
     let hidden = unknown(&storage);
-    assert!(hidden.contains(&(KEYS - 1)) && hidden.len() < 20, "{hidden:?}");
+    assert!(hidden.contains(&(KEYS - 1)) && hidden.len() < 35, "{hidden:?}");
     let refusal = |date: u8| {
         let (mut mutation, _) = mutation_of(date - 1);
         DecoratedKey { token: mutation.token, key: mutation.key } = key(KEYS - 1);
@@ -335,7 +335,7 @@ fn later() -> kula_clock::ManualClock {
 #[test]
 fn what_is_cut_off_either_end_of_the_log_is_said() {
     let written = |writes: u8| {
-        let disk = SimDisk::new(2);
+        let disk = SimDisk::new(2).keeping_files_apart();
         let mut storage = open_on(&disk).unwrap();
         for number in 0..writes {
             storage.engine.apply(vec![mutation_of(number)]).unwrap();
@@ -379,7 +379,7 @@ fn a_start_that_writes_nothing_still_misses_both_ends_of_the_log() {
     let large = StorageConfig { commitlog_segment: 64 << 10, ..roomy.clone() };
     // The second start has other segments than the first: one that is larger than now is whole all the same.
     for first in [&roomy, &large] {
-        let disk = SimDisk::new(4);
+        let disk = SimDisk::new(4).keeping_files_apart();
         let open_with = |config| open(Arc::new(disk.clone()), config, &clock(), Loss::Refuse);
         let mut storage = open_with(first).unwrap();
         for number in 0..60 {
@@ -405,7 +405,7 @@ fn a_start_that_writes_nothing_still_misses_both_ends_of_the_log() {
 
 #[test]
 fn a_replay_that_finds_no_room_for_a_manifest_leaves_no_table_behind() {
-    let disk = SimDisk::new(5);
+    let disk = SimDisk::new(5).keeping_files_apart();
     let roomy = StorageConfig { memtable_heap: 64 << 20, commitlog_total: 4 << 20, ..tiny() };
     let mut storage = open(Arc::new(disk.clone()), &roomy, &clock(), Loss::Refuse).unwrap();
     for number in 0..KEYS {

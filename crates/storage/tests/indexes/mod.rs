@@ -46,9 +46,7 @@ fn started(disk: &SimDisk) -> OneThread {
     let config =
         StorageConfig { memtable_heap: 32 << 20, commitlog_total: 16 << 20, commitlog_segment: 1 << 20, ..tiny() };
     let opened = open(Arc::new(disk.clone()), &config, &clock(), Loss::Refuse).unwrap();
-    let mut storage = OneThread::start_with_pieces(disk, opened, 3_000).unwrap();
-    storage.each_shard(|machine, _| machine.use_newest_format()).unwrap();
-    storage
+    OneThread::start_with_pieces(disk, opened, 3_000).unwrap()
 }
 
 impl Indexed {

@@ -88,26 +88,23 @@ struct Replica {
 
 impl Replica {
     fn new(mode: SearchMode) -> Replica {
-        let mut replica = Replica::before_format_6(mode);
-        replica.finalize();
+        let mut replica = Replica::bare();
+        replica.index_all(mode);
         replica
     }
 
-    fn finalize(&mut self) {
-        self.it.storage.each_shard(|machine, _| machine.append_to_manifest()).unwrap();
-        self.it.storage.each_shard(|machine, effects| machine.begin_indexing(effects)).unwrap();
+    fn bare() -> Replica {
+        Replica { it: Indexed::new(), joined: BTreeMap::new(), steps: 0, meanwhile: Vec::new() }
     }
 
-    fn before_format_6(mode: SearchMode) -> Replica {
-        let all = [
-            Secondary::Index(numbers()),
-            Secondary::of_index(vectors(), mode),
-            Secondary::Index(tags()),
-            Secondary::View(view()),
-        ];
-        let (mut it, all) = (Indexed::new(), Arc::new(BTreeMap::from([(TABLE, Arc::from(all))])));
-        it.storage.each_shard(|machine, effects| machine.set_secondaries(Arc::clone(&all), effects)).unwrap();
-        Replica { it, joined: BTreeMap::new(), steps: 0, meanwhile: Vec::new() }
+    fn index_all(&mut self, mode: SearchMode) {
+        let vectors = Secondary::of_index(vectors(), mode);
+        self.index(&[Secondary::Index(numbers()), vectors, Secondary::Index(tags()), Secondary::View(view())]);
+    }
+
+    fn index(&mut self, all: &[Secondary]) {
+        let all = Arc::new(BTreeMap::from([(TABLE, Arc::from(all))]));
+        self.it.storage.each_shard(|machine, effects| machine.set_secondaries(Arc::clone(&all), effects)).unwrap();
     }
 
     fn apply(&mut self, writes: &[Mutation]) {
@@ -367,17 +364,18 @@ fn expired_values_are_left_out_only_for_coordinators_that_see_them_expired() {
 }
 
 #[test]
-fn files_get_their_fingerprints_with_format_6_and_serve_searches_meanwhile() {
-    let mut replicas = [Replica::before_format_6(SearchMode::Approximate)];
+fn files_without_fingerprints_get_them_and_serve_searches_meanwhile() {
+    let mut replicas = [Replica::bare()];
+    replicas[0].index(&[Secondary::Index(numbers())]);
     replicas[0].write(0..50, Change::Vector);
     replicas[0].write(0..50, |row| Change::Number(row / 10));
     replicas[0].it.storage.flush().unwrap();
-    replicas[0].finalize();
+    replicas[0].index_all(SearchMode::Approximate);
     let (mut list, all) =
         (RowList::new(99), IndexQuery::new(numbers().id, Sought::Fingerprints(vec![vec![]..vec![0xff]])));
     union(&mut replicas, &all, 99).iter().for_each(|key| list.add_key(key));
     assert_eq!(list.finish(), None);
-    assert_eq!(union(&mut replicas, &nearest().among(Some(RowSet::from_iter([1]))), 99).len(), 50);
+    assert_eq!(union(&mut replicas, &equal(&numbers(), 3), 99).len(), 10);
     replicas[0].it.storage.run_jobs().unwrap();
     let among = passing(&mut replicas, &equal(&numbers(), 3));
     assert_eq!(union(&mut replicas, &nearest().among(Some(among)), 99).len(), 10);

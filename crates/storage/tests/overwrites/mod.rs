@@ -4,7 +4,7 @@ use crate::workload::{mutation, open_on, partition_id};
 use bytes::Bytes;
 use kula_disk::{SimDisk, sim::Target};
 use kula_lattice::{Cell, CellId, Join, Partition, Row, Slice};
-use kula_storage::{OpenedStorage, engine::Shard};
+use kula_storage::OpenedStorage;
 use kula_types::{Actor, ClusteringKey, ColumnId, Dot, Key, Timestamp};
 use proptest::prelude::*;
 
@@ -54,12 +54,6 @@ fn delta(write: Write, clustering: &[u8], micros: i64, sequence: u64) -> Partiti
     Partition::of_row(ClusteringKey::copy_from(clustering), row)
 }
 
-fn finalized(disk: &SimDisk) -> OpenedStorage {
-    let mut storage = open_on(disk).unwrap();
-    storage.engine.shards.iter_mut().for_each(Shard::use_newest_format);
-    storage
-}
-
 fn flush(storage: &mut OpenedStorage) {
     for shard in 0..storage.engine.sharding.shards() {
         storage.engine.flush(shard).unwrap();
@@ -74,7 +68,7 @@ proptest! {
         writes in prop::collection::vec((write(), 0usize..2, -6i64..3, any::<bool>()), 1..10),
         keys in prop::sample::select(vec![[&b""[..], b""], [b"a", b"a"], [b"a", b"b"], [b"", b"a"]]),
     ) {
-        let (mut storage, mut whole, (table, key)) = (finalized(&SimDisk::new(1)), Partition::default(), partition_id(0, 0));
+        let (mut storage, mut whole, (table, key)) = (open_on(&SimDisk::new(1)).unwrap(), Partition::default(), partition_id(0, 0));
         for (sequence, (write, row, skew, is_flushed)) in (1_u64..).zip(writes) {
             let delta = delta(write, keys[row], sequence.cast_signed() * 3 + skew, sequence);
             whole.join(delta.clone());
@@ -94,7 +88,7 @@ proptest! {
 fn a_get_after_overwrites_in_three_sstables_reads_one() {
     let reads_of = |writes: &[Write]| {
         let disk = SimDisk::new(1);
-        let (mut storage, (table, key)) = (finalized(&disk), partition_id(0, 0));
+        let (mut storage, (table, key)) = (open_on(&disk).unwrap(), partition_id(0, 0));
         for (sequence, write) in (1_u64..).zip(writes) {
             let delta = delta(*write, b"", sequence.cast_signed() * 10, sequence);
             storage.engine.apply(vec![mutation(0, 0, sequence, delta)]).unwrap();

@@ -17,14 +17,14 @@ fn count_free() -> u64 {
     (0..KEYS).filter(|number| !is_held(*number)).count() as u64
 }
 
-fn finalized(disk: &SimDisk) -> OneThread {
-    started_with(disk, None, u64::MAX, Shard::use_newest_format)
+fn without_limits(disk: &SimDisk) -> OneThread {
+    started_with(disk, None, u64::MAX, |_| ())
 }
 
 #[test]
 fn held_tombstones_stay_and_cause_no_rewrite_until_their_range_is_sealed() {
     for held in [None, horizon(1, 1)] {
-        let mut storage = finalized(&SimDisk::new(1));
+        let mut storage = without_limits(&SimDisk::new(1));
         // The live rows keep keys of both ranges in the SSTable.
         storage.apply(batch((0..KEYS).map(|number| (number, put(1, 2))))).unwrap();
         flush_each(&mut storage, 0..KEYS, &delete(0, 2));
@@ -43,7 +43,7 @@ fn held_tombstones_stay_and_cause_no_rewrite_until_their_range_is_sealed() {
 #[test]
 fn tombstones_and_expired_values_go_beside_a_held_range_when_their_turn_comes() {
     const DAY: i64 = 86_400_000_000;
-    let mut storage = finalized(&SimDisk::new(1));
+    let mut storage = without_limits(&SimDisk::new(1));
     let expiring = Partition::of_cell(row(2), COLUMN, Cell::put(Key::of(at(2), mid()), Some(at(DAY)), vec![1].into()));
     for delta in [delete(0, 2), delete(1, 15), expiring] {
         storage.apply(batch((0..KEYS).map(|number| (number, delta.clone())))).unwrap();
@@ -59,7 +59,7 @@ fn tombstones_and_expired_values_go_beside_a_held_range_when_their_turn_comes() 
 fn a_purge_that_an_incomplete_range_has_prevented_is_made_up_beside_a_held_range() {
     // With the first of these borders the merge is skipped, and with the second it purges a part.
     for first in [Token::MIN, Token(i64::MAX / 8 * 5)] {
-        let (mut storage, tokens) = (finalized(&SimDisk::new(1)), TokenSpan { first, last: Token::MAX });
+        let (mut storage, tokens) = (without_limits(&SimDisk::new(1)), TokenSpan { first, last: Token::MAX });
         storage.apply(batch((0..KEYS).map(|number| (number, delete(0, 2))))).unwrap();
         storage.flush().unwrap();
         storage.set_incomplete(Incomplete::Tables([(TABLE, tokens.into())].into()));
@@ -73,7 +73,7 @@ fn a_purge_that_an_incomplete_range_has_prevented_is_made_up_beside_a_held_range
 
 #[test]
 fn an_sstable_of_held_keys_alone_is_not_rewritten() {
-    let mut storage = finalized(&SimDisk::new(1));
+    let mut storage = without_limits(&SimDisk::new(1));
     storage.apply(batch((0..KEYS).filter(|number| is_held(*number)).map(|number| (number, delete(0, 2))))).unwrap();
     storage.flush().unwrap();
     let generations = storage.generations();
@@ -83,7 +83,7 @@ fn an_sstable_of_held_keys_alone_is_not_rewritten() {
 
 #[test]
 fn a_rise_at_one_token_waits_for_the_flush_although_the_lowest_and_highest_horizon_stay() {
-    let (mut storage, before) = (finalized(&SimDisk::new(1)), divided(None, horizon(1, 10)));
+    let (mut storage, before) = (without_limits(&SimDisk::new(1)), divided(None, horizon(1, 10)));
     let number = (0..KEYS).find(|number| is_held(*number)).unwrap();
     flush_each(&mut storage, number..number + 1, &delete(0, 2));
     seal(&mut storage, before.clone());
@@ -98,7 +98,7 @@ fn a_rise_at_one_token_waits_for_the_flush_although_the_lowest_and_highest_horiz
 
 #[test]
 fn a_merge_drops_the_votes_below_the_fence_of_their_own_token() {
-    let mut storage = finalized(&SimDisk::new(1));
+    let mut storage = without_limits(&SimDisk::new(1));
     for epoch in [1, 2, 3] {
         let vote = Cell::put(Key::of(votes::timestamp_of(epoch), mid()), None, vec![1].into());
         flush_each(&mut storage, 0..KEYS, &Partition::of_cell(row(epoch.into()), COLUMN, vote));

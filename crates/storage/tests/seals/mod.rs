@@ -55,7 +55,6 @@ fn started_with(disk: &SimDisk, sealed: impl Into<Horizons>, piece_bytes: u64, p
     let config = StorageConfig { shards: Some(1), memtable_heap, commitlog_total, commitlog_segment, ..tiny() };
     let mut opened = open(Arc::new(disk.clone()), &config, &clock(), Loss::Refuse).unwrap();
     opened.engine.set_tables(settings(sealed));
-    opened.engine.shards[0].append_to_manifest();
     prepare(&mut opened.engine.shards[0]);
     OneThread::start_with_pieces(disk, opened, piece_bytes).unwrap()
 }

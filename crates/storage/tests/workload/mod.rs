@@ -35,11 +35,7 @@ pub fn clock() -> ManualClock {
 }
 
 pub fn open_on(disk: &(impl Disk + Clone)) -> Result<OpenedStorage, StorageError> {
-    let mut storage = open(Arc::new(disk.clone()), &tiny(), &clock(), Loss::Refuse)?;
-    // One shard writes the format of a finalized cluster, and the other the one before.
-    storage.engine.shards[1].use_newest_format();
-    storage.engine.shards[1].append_to_manifest();
-    Ok(storage)
+    open(Arc::new(disk.clone()), &tiny(), &clock(), Loss::Refuse)
 }
 
 pub fn mutation(table: u8, key: u8, sequence: u64, delta: Partition) -> (Mutation, Bytes) {

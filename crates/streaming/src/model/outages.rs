@@ -3,7 +3,7 @@
 use super::{Model, Write, settings};
 use crate::fixture::{node, ring_of};
 use kula_clock::Random;
-use kula_placement::{Replication, Ring, RingFacts, RingNode, StagedChange};
+use kula_placement::{Replication, Ring, RingNode, StagedChange};
 use kula_types::{NodeId, Token};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -36,7 +36,7 @@ fn replicate(copies: &str) -> StagedChange {
 /// A cluster with `near` and `far` members in its two data centres, and two spare nodes for each plan.
 fn cluster([near, far]: [u128; 2], rf: u32) -> Model {
     let ring = ring_of((1..=near + far).map(|number| placed(number, number > near)).collect(), 16, rf);
-    Model::with_nodes(Ring::new(RingFacts { format: 6, ..ring.facts().clone() }).unwrap(), near + far + 2 * PLANS)
+    Model::with_nodes(ring, near + far + 2 * PLANS)
 }
 
 /// The sets of owners in each of which a request needs its level.

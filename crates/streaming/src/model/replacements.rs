@@ -3,7 +3,7 @@
 use super::{Model, NODES};
 use crate::fixture::{node, ring};
 use kula_clock::Random;
-use kula_placement::{Ring, RingFacts, RingNode, StagedChange};
+use kula_placement::{RingNode, StagedChange};
 
 /// The last number of a node that only ever comes as a successor.
 const LAST_SPARE: u128 = NODES + 4;
@@ -31,7 +31,6 @@ fn no_read_at_quorum_misses_a_write_when_members_are_replaced_during_transfers()
     for seed in 0..seeds {
         let mut random = Random::new(seed);
         let first = ring(3 + u128::from(seed % 4), 8, [3, 3, 2, 5][random.below(4)]);
-        let first = Ring::new(RingFacts { format: 6, ..first.facts().clone() }).unwrap();
         let (mut model, mut spare) = (Model::with_nodes(first, LAST_SPARE), NODES + 1);
         for step in 0..2_000 {
             let version = model.ring.version;

@@ -63,7 +63,7 @@ pub async fn copy(host: &dyn Host, piece: &Piece, control: &Control) -> Result<C
     if !has_seals_of(&sources, table) {
         return Err(lacks_schema());
     }
-    let (mut rows, logs) = (Rows::new(host, piece, table)?, logs_changes(&host.ring(), &host.schema(), table.id));
+    let (mut rows, logs) = (Rows::new(host, piece, table)?, logs_changes(&host.schema(), table.id));
     let (overlap, mut joins_all) = (terms.iter().map(|terms| terms.overlap).max().unwrap_or(0), false);
     let (staging, copied) = loop {
         let receiver = Receiver { table, sharding: host.sharding(), window: terms[0].window, overlap, joins_all };

@@ -60,7 +60,7 @@ fn both_sides(introduction: &Introduction, process: Option<u64>) -> Result<(), R
     let (me, admission, ages) = (myself(), admission(), DirectoryAges::default());
     let judged = |judge: &dyn Fn(&mut HandshakeContext) -> Result<(), Refusal>| {
         let mut processes = Processes::default();
-        process.into_iter().for_each(|boot| processes.add(id(2), boot, "h2:7"));
+        process.into_iter().for_each(|boot| processes.add(id(2), boot, "h2:7", PROTOCOL_MAX));
         judge(&mut HandshakeContext { me: &me, admission: &admission, processes: &mut processes, ages: &ages })
     };
     let hello = Hello { protocol_min: PROTOCOL_MIN, protocol_max: PROTOCOL_MAX, introduction: introduction.clone() };
@@ -239,7 +239,7 @@ fn the_welcome_of_a_process_that_is_gone_is_a_second_process_and_no_older_direct
 #[test]
 fn the_ages_of_members_that_are_connected_are_remembered() {
     let (me, admission, ages, mut processes) = (myself(), admission(), DirectoryAges::default(), Processes::default());
-    (2..9).for_each(|number| processes.add(id(number), 1, "h:7"));
+    (2..9).for_each(|number| processes.add(id(number), 1, "h:7", PROTOCOL_MAX));
     let context = HandshakeContext { me: &me, admission: &admission, processes: &mut processes, ages: &ages };
     (1..=9).for_each(|number| context.record_age(id(number), age(5)));
     assert_eq!(ages.next().peers.into_keys().collect::<Vec<_>>(), [id(2)]);
@@ -291,4 +291,19 @@ fn a_peer_that_came_to_another_cluster_since_its_hello_is_refused() {
     let context = HandshakeContext { me: &me, admission: &admission, processes: &mut processes, ages: &ages };
     let refused = Err(Refusal::OtherClusterId { name: "c".into(), ours, theirs });
     assert_eq!([2, 3, 4].map(|number| context.recheck(id(number))), [Ok(()), refused, Ok(())]);
+}
+
+#[test]
+fn the_last_release_is_refused_on_both_sides_and_on_a_standing_link_once_the_ring_excludes_it() {
+    let (me, ages, mut processes) = (myself(), DirectoryAges::default(), Processes::default());
+    let old_hello = Hello { protocol_min: 1, protocol_max: PROTOCOL_MIN, introduction: introduction() };
+    let old_welcome = Welcome { protocol: PROTOCOL_MIN, introduction: introduction() };
+    let too_old = Err(Refusal::ProtocolTooOld { ours: PROTOCOL_MAX, theirs: PROTOCOL_MIN });
+    for (refuses_last_release, expected) in [(false, Ok(())), (true, too_old)] {
+        let admission = Admission { refuses_last_release, ..admission() };
+        let mut context = HandshakeContext { me: &me, admission: &admission, processes: &mut processes, ages: &ages };
+        assert_eq!(check_hello(&mut context, &old_hello).map(drop), expected);
+        assert_eq!(check_welcome(&mut context, "h2:7", None, &old_welcome), expected);
+        assert_eq!(context.recheck(id(2)), expected);
+    }
 }

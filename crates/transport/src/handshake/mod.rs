@@ -51,6 +51,9 @@ impl HandshakeContext<'_> {
 
     /// Checks a connected peer again, because either side may have joined a cluster since the handshake.
     pub fn recheck(&self, node: NodeId) -> Result<(), Refusal> {
+        if let Some(protocol) = self.processes.protocol_of(node) {
+            negotiate((self.admission.protocol_min(), PROTOCOL_MAX), (protocol, protocol))?;
+        }
         match (self.admission.cluster, self.admission.strangers.get(&node)) {
             (Some(ours), Some(theirs)) if ours != *theirs => {
                 Err(Refusal::OtherClusterId { name: self.me.cluster_name.clone(), ours, theirs: *theirs })
@@ -92,7 +95,8 @@ impl HandshakeContext<'_> {
 pub fn hello(me: &LocalNode, admission: &Admission) -> Bytes {
     let introduction = me.introduction(admission);
     // Encoding plain fields does not fail. The peer would refuse an empty hello.
-    encode(&Hello { protocol_min: PROTOCOL_MIN, protocol_max: PROTOCOL_MAX, introduction }).unwrap_or_default()
+    encode(&Hello { protocol_min: admission.protocol_min(), protocol_max: PROTOCOL_MAX, introduction })
+        .unwrap_or_default()
 }
 
 /// A hello with the answer to it.
@@ -145,8 +149,9 @@ pub fn judge_welcome(
 
 /// Checks the side that connected. On `Ok` its process is registered, except in a dry run.
 pub fn check_hello(context: &mut HandshakeContext, hello: &Hello) -> Result<Welcome, Refusal> {
-    let protocol = negotiate((PROTOCOL_MIN, PROTOCOL_MAX), (hello.protocol_min, hello.protocol_max))?;
-    judge(context, &hello.introduction)?;
+    let protocol =
+        negotiate((context.admission.protocol_min(), PROTOCOL_MAX), (hello.protocol_min, hello.protocol_max))?;
+    judge(context, &hello.introduction, protocol)?;
     if hello.introduction.boot == crate::dry_run::BOOT {
         // The real node would otherwise be refused as a second process.
         context.processes.remove(hello.introduction.node);
@@ -176,13 +181,15 @@ pub fn check_welcome(
     if !(PROTOCOL_MIN..=PROTOCOL_MAX).contains(&welcome.protocol) {
         return Err(Refusal::Malformed);
     }
+    // This node may have got its ring since it sent the hello.
+    let protocol = negotiate((context.admission.protocol_min(), PROTOCOL_MAX), (welcome.protocol, welcome.protocol))?;
     let found = welcome.introduction.node;
     match expected {
         Some(expected) if expected != found => {
             Err(Refusal::AnotherNode { address: address.to_owned(), expected, found })
         }
         _ => {
-            judge(context, &welcome.introduction)?;
+            judge(context, &welcome.introduction, protocol)?;
             let is_member = context.admission.members.contains_key(&found);
             if is_member {
                 context.ages.welcomed();
@@ -195,7 +202,7 @@ pub fn check_welcome(
     }
 }
 
-fn judge(context: &mut HandshakeContext, they: &Introduction) -> Result<(), Refusal> {
+fn judge(context: &mut HandshakeContext, they: &Introduction, protocol: u8) -> Result<(), Refusal> {
     let HandshakeContext { me, admission, processes, ages } = context;
     if !they.is_sound() {
         return Err(Refusal::Malformed);
@@ -237,6 +244,6 @@ fn judge(context: &mut HandshakeContext, they: &Introduction) -> Result<(), Refu
     {
         return Err(Refusal::WentBack { node, claimed, known });
     }
-    processes.add(node, they.boot, &they.address);
+    processes.add(node, they.boot, &they.address, protocol);
     Ok(())
 }

@@ -10,8 +10,8 @@ use kula_fault::{Site, buggify};
 use kula_resources::{Account, Grant};
 use kula_types::{Load, Map, Mono, Overload};
 use kula_wire::{
-    Frame, Kind, Lane, PROTOCOL_WITH_PARTS, Service, Verb, decode, encode,
-    verbs::link::{Fault, Hello, Ping, Refusal, Welcome},
+    Frame, Kind, Lane, Service, Verb, encode,
+    verbs::link::{Fault, Hello, Ping},
 };
 use std::time::Duration;
 
@@ -56,8 +56,7 @@ pub struct Machine {
     was_linked: bool,
     ticked: Mono,
     lanes: Lanes<Frame>,
-    /// Absent if the peer's protocol has no parts.
-    large: Option<LargeAnswers>,
+    large: LargeAnswers,
     serving: Map<u64, Serving>,
     serving_bytes: usize,
     /// This peer's share of the memory for requests that are neither small nor urgent.
@@ -77,7 +76,7 @@ impl Machine {
             was_linked: false,
             ticked: now,
             lanes,
-            large: None,
+            large: LargeAnswers::default(),
             serving,
             serving_bytes: 0,
             memory,
@@ -105,9 +104,6 @@ impl Machine {
     /// Answers a hello. `welcome` says whether the peer was accepted.
     pub fn answer_hello(&mut self, now: Mono, request: u64, body: Bytes, welcome: bool) {
         self.state = if welcome { State::Up } else { State::Parting { until: now.after(limits::HANDSHAKE_TIMEOUT) } };
-        if let Ok(Ok(Welcome { protocol: PROTOCOL_WITH_PARTS.., .. })) = decode::<Result<Welcome, Refusal>>(&body) {
-            self.large = Some(LargeAnswers::default());
-        }
         self.push(Frame {
             kind: Kind::Response,
             lane: Lane::Urgent,
@@ -168,7 +164,7 @@ impl Machine {
                     bytes @ ..=kula_wire::limits::BODY_BYTES_MAX => {
                         self.lanes.push_unordered(lane, bytes, frame).is_ok()
                     }
-                    _ => self.large.as_mut().is_some_and(|large| large.push(frame)),
+                    _ => self.large.push(frame),
                 };
                 if !is_queued {
                     // The request was carried out, but its answer has no room, because the peer reads too slowly.
@@ -181,10 +177,7 @@ impl Machine {
 
     /// Takes the next frame for the socket.
     pub fn next_frame(&mut self) -> Option<Frame> {
-        match &mut self.large {
-            Some(large) => large.next_or(|| self.lanes.pop()),
-            None => self.lanes.pop(),
-        }
+        self.large.next_or(|| self.lanes.pop())
     }
 
     /// Whether requests may be read. False while the peer does not read its answers.

@@ -99,7 +99,6 @@ fn a_node_that_comes_back_with_an_older_directory_is_refused_by_name() {
         until(refuses).await;
         // Where links rest, another member may not know the later age.
         let unaware = Node::start(3, 5, "127.88.29.3:0").await;
-        restored.peers.allow_rests();
         introduce(&[&restored, &unaware]);
         unaware.connected(2).await;
         assert!(matches!(unaware.echo(2).await, Err(kula_transport::TransportError::NotConnected)));
@@ -119,8 +118,6 @@ fn a_starting_node_tries_all_members_where_links_rest() {
         assert!(b.peers.is_meeting(&members));
         introduce(&[&a, &b]);
         b.connected(1).await;
-        assert!(!b.peers.is_meeting(&members), "without rests, each member knows the directory's last age");
-        b.peers.allow_rests();
         assert!(b.peers.is_meeting(&members));
         assert!(!b.peers.is_meeting(&members[..12]), "the links of a small cluster do not rest");
     });

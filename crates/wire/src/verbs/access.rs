@@ -30,7 +30,7 @@ impl Verb for CompareRoles {
 }
 
 /// Asks whether the receiver has stored the roles with the digest `before`, and would have those with the digest `after` once
-/// it has forgotten what was dropped. From cluster format 6 on.
+/// it has forgotten what was dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WouldForget {
     pub before: u128,

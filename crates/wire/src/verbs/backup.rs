@@ -1,6 +1,6 @@
 //! The messages that start a backup or a restore on every member. The data goes between each node and the store.
 
-use super::{streaming::Foreground, tasks::TaskId};
+use super::tasks::TaskId;
 use crate::{
     blob::Blob,
     verb::{Lane, Verb},
@@ -48,10 +48,6 @@ pub struct StartBackupJob {
 /// The receiver runs another job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Busy(pub TaskId);
-
-/// Asks how the receiver's clients fare during a backup.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AskBackupStrain;
 
 /// Asks for the receiver's snapshots of the dropped or truncated tables that had this name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -147,13 +143,6 @@ impl Verb for StartBackupJob {
     const NAME: &'static str = "backup_start";
     const LANE: Lane = Lane::Request;
     type Answer = Result<(), Busy>;
-}
-
-impl Verb for AskBackupStrain {
-    const CODE: u16 = 0x0d03;
-    const NAME: &'static str = "backup_strain";
-    const LANE: Lane = Lane::Request;
-    type Answer = Foreground;
 }
 
 impl Verb for AskDropped {

@@ -1,4 +1,4 @@
-//! The message by which a round of the seal learns of unfinished batches (`docs/mechanism/batch.md`). Cluster format 6.
+//! The message by which a round of the seal learns of unfinished batches (`docs/mechanism/batch.md`).
 
 use crate::verb::{Lane, Verb};
 use kula_types::{TableId, Token, TokenSet};

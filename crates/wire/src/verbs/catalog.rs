@@ -15,20 +15,7 @@ pub struct SchemaStatus {
     pub ring_version: u64,
 }
 
-/// Asks for the receiver's schema, unless it has this digest.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PullSchema {
-    pub digest: u128,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum PulledSchema {
-    Same,
-    /// The stored form of a schema.
-    Schema(Blob),
-}
-
-/// Asks for the changes of the receiver's schema, from cluster format 6 on.
+/// Asks for the changes of the receiver's schema.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PullChanges {
     /// Digests of schemas that the sender's includes.
@@ -73,11 +60,4 @@ impl Verb for SchemaStatus {
     const NAME: &'static str = "schema_is";
     const LANE: Lane = Lane::Urgent;
     type Answer = SchemaStatus;
-}
-
-impl Verb for PullSchema {
-    const CODE: u16 = 0x0402;
-    const NAME: &'static str = "schema_pull";
-    const LANE: Lane = Lane::Bulk;
-    type Answer = PulledSchema;
 }

@@ -109,7 +109,7 @@ pub struct IndirectProbe {
     pub target: NodeId,
 }
 
-/// Asks whether the receiver knows the same announcements, so that no exchange is needed. From cluster format 6 on.
+/// Asks whether the receiver knows the same announcements, so that no exchange is needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Summary {
     /// XXH3 over all known nodes, which heartbeats and renewed suspicions do not change.

@@ -4,7 +4,7 @@ use crate::verb::{Lane, Verb};
 use serde::{Deserialize, Serialize};
 
 /// Tells the receiver that the sender delivers hints to it. The answer is the sender's share of the receiver's `hints.rate`,
-/// in bytes a second. From cluster format 7 on.
+/// in bytes a second.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AskHintRate;
 

@@ -75,9 +75,11 @@ pub enum Refusal {
     /// The node connected to itself.
     #[error("this is the node itself")]
     Yourself,
-    #[error("it speaks protocol versions up to {theirs}; {ours} is the oldest spoken here")]
+    #[error(
+        "it runs an earlier release, with protocol versions up to {theirs} in place of {ours}; upgrade it, and see kula explain K0634"
+    )]
     ProtocolTooOld { ours: u8, theirs: u8 },
-    #[error("it speaks protocol versions from {theirs}; {ours} is the newest spoken here")]
+    #[error("their releases share no protocol versions: one ends at {ours}, and the other begins at {theirs}")]
     ProtocolTooNew { ours: u8, theirs: u8 },
     /// The first message was not a valid hello.
     #[error("its first message is not a valid introduction")]

@@ -74,7 +74,7 @@ pub enum Step {
     Accept(Proposal),
     /// Applies a proposal that a quorum has accepted under this ballot.
     Commit(Proposal),
-    /// As `Peek` and `Prepare`, with large rows narrowed to some cells. From cluster format 7 on.
+    /// As `Peek` and `Prepare`, with large rows narrowed to some cells.
     PeekCells(#[serde(deserialize_with = "crate::list::grown")] Vec<Selection>, NamedCells),
     PrepareCells(#[serde(deserialize_with = "crate::list::grown")] Vec<Selection>, NamedCells),
 }

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 /// The facts on which two nodes must agree before their data can be compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Scope {
-    /// A version under which the tokens of the request have the owners of today. Before cluster format 6, the sender's own.
+    /// A version under which the tokens of the request have the owners of today.
     pub ring_version: u64,
     pub table: TableId,
     /// Time of the table's latest truncate.
@@ -211,12 +211,11 @@ pub struct CatchUp {
     pub missed_ms_ago: u64,
 }
 
-/// The same question about the data that is not below the seal of its scope. From cluster format 4 on, and from format 6
-/// on also for a scope without an agreed seal.
+/// The same question about the data that is not below the seal of its scope. The scope need have no agreed seal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unsealed<V>(pub V);
 
-/// The same question about the present data that is not below the agreed seal of its scope. From cluster format 7 on.
+/// The same question about the present data that is not below the agreed seal of its scope.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recent<V> {
     /// Data with an earlier timestamp is left out too.
@@ -230,7 +229,7 @@ pub struct Recent<V> {
 pub struct OfCopy<V>(pub V);
 
 /// Has the receiver forget the hashes that it keeps of these tokens in all tables, so that the next question about them reads
-/// the data. From cluster format 7 on.
+/// the data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForgetHashes {
     #[serde(deserialize_with = "crate::list::grown")]

@@ -48,8 +48,7 @@ pub enum Origin {
     Comparison(SealVersion),
 }
 
-/// `Apply` to the one owner that looks for lost writes. A node of an earlier version does not know this verb, so its
-/// acknowledgement is missing, and it gets the write as a hint.
+/// `Apply` to the one owner that looks for lost writes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ApplyWatched {
     pub apply: Apply,
@@ -58,8 +57,7 @@ pub struct ApplyWatched {
 }
 
 /// A client's write for one owner in the receiver's data centre, which the receiver passes on. The requests for all
-/// owners there follow each other, and only the first one has the mutation. A node of an earlier version does not know
-/// this verb; the sender then asks each owner itself.
+/// owners there follow each other, and only the first one has the mutation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Forward {
     /// An id that all requests for one write share. The sender counts on from a random number, so its processes differ.
@@ -107,7 +105,7 @@ pub struct Read {
     pub now: Timestamp,
 }
 
-/// A `Read` whose answer lacks the other columns of large rows (`kula_lattice::Columns`). From cluster format 5 on.
+/// A `Read` whose answer lacks the other columns of large rows (`kula_lattice::Columns`).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadColumns {
     pub read: Read,
@@ -147,8 +145,7 @@ pub struct ReadRange {
     pub bytes_max: u64,
 }
 
-/// A read by key that began after the key was sealed at this epoch. From cluster format 6 on, when the verbs without an
-/// epoch stand for epoch 0.
+/// A read by key that began after the key was sealed at this epoch. The verbs without an epoch stand for epoch 0.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadUnder {
     pub sealed: u32,
@@ -160,7 +157,6 @@ pub enum AnyRead {
     Whole(Read),
     Columns(ReadColumns),
     Guests(ReadGuests),
-    /// From cluster format 7 on.
     Parts(ReadParts),
     /// A read for a page that takes several requests. From cluster format 8 on.
     Isolated {
@@ -191,7 +187,7 @@ pub struct ReadParts {
     pub cells: Option<NamedCells>,
 }
 
-/// As `kula_lattice::NamedCells`. From cluster format 7 on.
+/// As `kula_lattice::NamedCells`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NamedCells {
     /// Each has a column, its first path, and its last one unless that is the column's end.
@@ -202,7 +198,7 @@ pub struct NamedCells {
     pub since: Option<Timestamp>,
 }
 
-/// A `ReadRange` of a scan that began after some node had each of these seals. From cluster format 6 on.
+/// A `ReadRange` of a scan that began after some node had each of these seals.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadRangeUnder {
     /// Values of `kula_schema::Table::sealed_digest`.
@@ -230,7 +226,6 @@ pub enum Sought {
     /// Ranges of terms, each without its end.
     Terms(#[serde(deserialize_with = "crate::list::grown")] Vec<(Blob, Blob)>),
     Nearest(Blob),
-    /// From cluster format 6 on.
     Narrowed {
         goal: Goal,
         /// The fingerprints of the rows that are wanted (`docs/format/sstable-secondary.md`).
@@ -262,7 +257,7 @@ pub enum Wanted {
         bytes_max: u64,
         is_reverse: bool,
     },
-    /// The digest of that page and of the slice that it covers. From cluster format 6 on.
+    /// The digest of that page and of the slice that it covers.
     PageDigest {
         rows_max: u64,
         bytes_max: u64,
@@ -284,7 +279,7 @@ pub enum Served {
     Page(SlicePage),
     /// A page that ends at a partition too wide for it. `resume` is the key of that partition, which `rows` lacks.
     RangeUntilWide(RangePage),
-    /// The key's seal, in place of data, because the read began with a lower one. From cluster format 6 on.
+    /// The key's seal, in place of data, because the read began with a lower one.
     Sealed(Horizon),
     /// The digest of the table's seals, in place of a page, because the scan did not name it.
     OtherSeals(u64),

@@ -1,4 +1,4 @@
-//! Messages with which a node copies another's SSTables, from cluster format 7 on (`docs/mechanism/moving-sstables.md`).
+//! Messages with which a node copies another's SSTables (`docs/mechanism/moving-sstables.md`).
 
 use super::streaming::{Fetch, Fetched, PartStart};
 use crate::{

@@ -176,7 +176,7 @@ impl IncompleteRanges {
     }
 }
 
-/// Asks for the progress of the receiver's healing, from cluster format 7 on. The answer is None unless it copies SSTables.
+/// Asks for the progress of the receiver's healing. The answer is None unless it copies SSTables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AskHealing;
 
@@ -193,17 +193,6 @@ impl Verb for AskHealing {
     const NAME: &'static str = "ask_healing";
     const LANE: Lane = Lane::Request;
     type Answer = Option<Healing>;
-}
-
-/// Asks for the bytes of the receiver's data without compression, as a transfer sends them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AskPlainBytes;
-
-impl Verb for AskPlainBytes {
-    const CODE: u16 = 0x070a;
-    const NAME: &'static str = "ask_plain_bytes";
-    const LANE: Lane = Lane::Request;
-    type Answer = u64;
 }
 
 impl Verb for AskIncomplete {
@@ -253,7 +242,7 @@ impl Verb for AskUsage {
     type Answer = crate::Blob;
 }
 
-/// Asks for the number of SSTables in the receiver's fullest shard. From cluster format 6 on.
+/// Asks for the number of SSTables in the receiver's fullest shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AskSstables;
 
@@ -271,7 +260,7 @@ impl Verb for AskFindings {
     type Answer = Findings;
 }
 
-/// Asks for the members with which the receiver's repair is overdue. A node of an earlier release does not know this verb.
+/// Asks for the members with which the receiver's repair is overdue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AskOverdue;
 
@@ -290,7 +279,7 @@ impl Verb for AskOverdue {
 }
 
 /// Asks for the receiver's figures over time, in slots of `step_ms` that end after `after_ms` (ms since 1970). The answer
-/// is JSON, so that later releases can add figures. A node of an earlier release does not know this verb.
+/// is JSON, so that later releases can add figures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AskSeries {
     pub step_ms: i64,
@@ -304,7 +293,7 @@ impl Verb for AskSeries {
     type Answer = crate::Blob;
 }
 
-/// Asks for the receiver's CQL clients, as JSON. A node of an earlier release does not know this verb.
+/// Asks for the receiver's CQL clients, as JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AskClients;
 
@@ -315,7 +304,7 @@ impl Verb for AskClients {
     type Answer = crate::Blob;
 }
 
-/// Asks whether the receiver has this ring, and neither has nor creates a keyspace of this name. From cluster format 6 on.
+/// Asks whether the receiver has this ring, and neither has nor creates a keyspace of this name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AskUnusedSettings {
     pub keyspace: String,
@@ -329,7 +318,7 @@ impl Verb for AskUnusedSettings {
     type Answer = bool;
 }
 
-/// Asks why the receiver's comparison for a seal round is late, if it is. A node of an earlier release does not know this verb.
+/// Asks why the receiver's comparison for a seal round is late, if it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AskLag;
 

@@ -107,10 +107,6 @@ pub struct FetchedRow {
     pub partition: Blob,
 }
 
-/// Asks how far the receiver is with the transfer of its ring.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AskProgress;
-
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Progress {
     /// Version of the receiver's ring, which is durable. While the receiver has old data of ranges that it will get, this
@@ -129,8 +125,7 @@ pub struct Progress {
     pub cause: String,
 }
 
-/// Asks a member for its progress, and whether it has lost Paxos state. The member that advances the ring sends it from
-/// cluster format 6 on.
+/// Asks a member for its progress, and whether it has lost Paxos state. The member that advances the ring sends it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AskReport;
 
@@ -141,13 +136,6 @@ pub struct Report {
     pub has_lost_votes: bool,
     /// Digest of the receiver's seals and restores in the ranges that move; None if its schema may have gone back.
     pub schema: Option<u128>,
-}
-
-impl From<Progress> for Report {
-    /// The answer to `AskProgress` does not rule out lost votes.
-    fn from(progress: Progress) -> Report {
-        Report { progress, has_lost_votes: true, schema: None }
-    }
 }
 
 /// Consecutive partitions that arrived under the same ring version.
@@ -175,13 +163,6 @@ impl Verb for Fetch {
     const NAME: &'static str = "fetch_range";
     const LANE: Lane = Lane::Bulk;
     type Answer = Fetched;
-}
-
-impl Verb for AskProgress {
-    const CODE: u16 = 0x0802;
-    const NAME: &'static str = "ask_progress";
-    const LANE: Lane = Lane::Urgent;
-    type Answer = Progress;
 }
 
 impl Verb for FetchWithin {

@@ -1,4 +1,4 @@
-{{- if dig "rollout" "enabled" true .Values.AsMap }}
+{{- if .Values.rollout.enabled }}
 {{- $name := .Release.Name }}
 {{- $labels := include "kula.labels" (list . "rollout") }}
 {{- $container := include "kula.container" . | fromYaml }}
@@ -72,46 +72,4 @@ metadata:
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}-rollout}
 subjects:
   - {kind: ServiceAccount, name: {{ $name }}-rollout, namespace: {{ quote .Release.Namespace }}}
-{{- if eq (lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "spec" "updateStrategy" "type" "") "RollingUpdate" }}
-{{- $hook := dict "helm.sh/hook" "pre-upgrade,pre-rollback" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded,hook-failed" }}
-{{- $metadata := dict "name" (print $name "-prepare") "annotations" $hook | toJson }}
----
-# A StatefulSet of the chart 0.3.0 has a default that forbids OnDelete, and that Helm's server-side apply cannot remove.
-apiVersion: batch/v1
-kind: Job
-metadata:
-  name: {{ $name }}-prepare
-  annotations: {{ merge (dict "helm.sh/hook-weight" "1") $hook | toJson }}
-spec:
-  backoffLimit: 2
-  template:
-    metadata:
-      labels: {{- include "kula.podLabels" (list . "prepare") | nindent 8 }}
-    spec:
-      {{- include "kula.pod" . | nindent 6 }}
-      serviceAccountName: {{ $name }}-prepare
-      restartPolicy: Never
-      containers:
-        - name: prepare
-          {{- toYaml $container | nindent 10 }}
-          args: [rollout, {{ $name }}, --prepare]
-          {{- include "kula.smallResources" . | nindent 10 }}
----
-apiVersion: v1
-kind: ServiceAccount
-metadata: {{ $metadata }}
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: Role
-metadata: {{ $metadata }}
-rules:
-  - {apiGroups: [apps], resources: [statefulsets], resourceNames: [{{ $name }}], verbs: [patch]}
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: RoleBinding
-metadata: {{ $metadata }}
-roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}-prepare}
-subjects:
-  - {kind: ServiceAccount, name: {{ $name }}-prepare, namespace: {{ quote .Release.Namespace }}}
-{{- end }}
 {{- end }}

@@ -6,8 +6,8 @@
 {{- if has $name (list "y" "n" "yes" "no" "on" "off" "true" "false" "null") }}
 {{- fail (printf "YAML does not read %s as a name; choose another for the release" $name) }}
 {{- end }}
-{{- /* The secrets of the master keys, by their settings. Values that are reused from 0.3.0 have no such section. */}}
-{{- $encryption := .Values.encryption | default dict }}
+{{- /* The secrets of the master keys, by their settings. */}}
+{{- $encryption := .Values.encryption }}
 {{- $masterKeys := dict }}
 {{- range $setting, $secret := dict "key" $encryption.secret "previous_key" $encryption.previousSecret }}
 {{- if $secret }}{{ $_ := set $masterKeys $setting $secret }}{{ end }}
@@ -30,7 +30,7 @@ spec:
   serviceName: {{ $name }}
   # No node is ready until all founders run.
   podManagementPolicy: Parallel
-  {{- if dig "rollout" "enabled" true .Values.AsMap }}
+  {{- if .Values.rollout.enabled }}
   # The pod of rollout.yaml restarts the nodes. Kubernetes itself would stop a pod while another is down.
   updateStrategy: {type: OnDelete, rollingUpdate: null}
   {{- else }}
@@ -155,9 +155,7 @@ spec:
             - {name: cql, containerPort: 9042}
           # A node that cannot serve, or does not count as a replica, leaves the clients' service and holds up evictions.
           readinessProbe:
-            {{- /* Earlier releases lack that route. */}}
-            {{- $route := regexMatch "^v?0\\.[0-4]($|[.-])" (toString .Values.image.tag) | ternary "/healthz/serving" "/healthz/replica" }}
-            httpGet: {scheme: HTTPS, port: https, path: {{ .Values.readinessPath | default $route | quote }}}
+            httpGet: {scheme: HTTPS, port: https, path: {{ .Values.readinessPath | default "/healthz/replica" | quote }}}
             periodSeconds: 2
             timeoutSeconds: 2
           # The port answers while a long commit log is replayed, so no startup probe is needed.

@@ -12,7 +12,6 @@ use crate::{
     restore_table::kula,
     restore_time::{Follower, settled},
     tls::{fails_with, succeeds},
-    upgrade::released,
 };
 use emulator::Emulator;
 use std::{
@@ -114,32 +113,6 @@ fn only_azures_metadata_service_is_asked_again_after_status_404() {
         fails_with(&mut command, &[said]);
         assert_eq!(asked.lock().unwrap().len(), requests, "{line}");
     }
-}
-
-#[test]
-fn a_status_that_may_not_be_read_is_not_taken_for_an_old_format() {
-    let sandbox = Sandbox::new("clouds_no_status");
-    let (host, asked) = refusing(&sandbox);
-    let mut command = confined(program(), &host, &sandbox);
-    command.args(["--at", &format!("http://{host}"), "backup", "create", "--to", "az://b"]);
-    fails_with(command.envs([("AZURE_STORAGE_KEY", "AAAA"), ("KULA_BACKUP_PASSPHRASE", MARK)]), &["K0751"]);
-    assert!(asked.lock().unwrap().iter().any(|line| line.contains("/v1/status")));
-}
-
-#[test]
-fn a_cluster_before_format_6_refuses_the_job_before_the_store_is_touched() {
-    let Some(old) = released("31a6729f") else { return };
-    let sandbox = Sandbox::new("clouds_old");
-    let (host, asked) = refusing(&sandbox);
-    for start in [sandbox.command_of(&old, &[]), sandbox.command(&[])] {
-        let node = Node::from_command(&sandbox, confined(start, &host, &sandbox));
-        for (line, url) in [("create --azure-identity --to", "az://b"), ("restore --google-identity --from", "gs://b")]
-        {
-            fails_with(&mut confined(backup(&node, line, url), &host, &sandbox), &["kula upgrade finalize"]);
-        }
-        node.kill();
-    }
-    assert!(asked.lock().unwrap().is_empty());
 }
 
 /// Backs up with the fixed `secret`, follows and restores with an identity, and restores a copy of the store in a folder.

@@ -17,7 +17,7 @@ use kula_cql::{
 };
 use kula_types::{ClusteringKey, PartitionKey, TableId, Timestamp};
 use serde_json::json;
-use std::{collections::BTreeSet, path::PathBuf, time::SystemTime};
+use std::{collections::BTreeSet, time::SystemTime};
 
 const LOG: &str = "system_distributed.batches";
 
@@ -75,10 +75,14 @@ impl<'a> Story<'a> {
     }
 }
 
-pub fn backup_and_restores(old: Option<PathBuf>) {
+#[test]
+fn a_backup_and_a_time_with_held_ranges_are_restored_here_and_onto_another_ring() {
+    if crate::level::Level::All.skips("it waits for many rounds") {
+        return;
+    }
     let [lost, of_backup, of_time] =
-        [("backup", 5), ("restored", 2), ("replayed", 2)].map(|(name, nodes)| sandboxes(name, old.as_ref(), nodes));
-    let (mut story, store) = (Story::start(&lost, old), store_in(&lost.home));
+        [("backup", 5), ("restored", 2), ("replayed", 2)].map(|(name, nodes)| sandboxes(name, nodes));
+    let (mut story, store) = (Story::start(&lost), store_in(&lost.home));
     let (owners, follower) = (story.owners("shop.t"), story.follow(&store));
     story.cluster.kill(5);
     let mut rows = BTreeSet::from_iter(keys());
@@ -123,8 +127,8 @@ fn a_restore_to_a_time_replays_no_batch_over_a_purged_delete() {
     if Level::All.skips("it waits for many rounds") {
         return;
     }
-    let (lost, successor) = (sandboxes("batch", None, 1), sandboxes("batch_restored", None, 1));
-    let (mut story, store) = (Story::start(&lost, None), store_in(&lost.home));
+    let (lost, successor) = (sandboxes("batch", 1), sandboxes("batch_restored", 1));
+    let (mut story, store) = (Story::start(&lost), store_in(&lost.home));
     // The first batch of a single node creates the log.
     let batch = "BEGIN BATCH DELETE FROM shop.t WHERE k = 'a'; DELETE FROM shop.t WHERE k = 'b' APPLY BATCH";
     story.run(Consistency::All, ["CREATE TABLE shop.in_grace (k text PRIMARY KEY)", batch].map(String::from));

@@ -14,7 +14,7 @@ use kula_disk::{OsDisk, log::Loss};
 use kula_lattice::{Cell, CellId, Mutation, Partition, Slice, codec::ShownCells};
 use kula_storage::{
     OpenedStorage, StorageConfig, SyncMode,
-    engine::{PageBudget, Shard},
+    engine::PageBudget,
 };
 use kula_types::{
     Actor, ClusteringKey, ColumnId, DecoratedKey, Dot, Key as Version, PartitionKey, TableId, Timestamp, Token,
@@ -78,9 +78,7 @@ fn open(store: &StoreOptions, sync: SyncMode) -> anyhow::Result<OpenedStorage> {
         ..StorageConfig::default()
     };
     let disk = OsDisk::open_or_create(&store.folder)?;
-    let mut opened = kula_storage::open(Arc::new(disk), &config, &SystemClock::new(), Loss::Refuse)?;
-    opened.engine.shards.iter_mut().for_each(Shard::use_newest_format);
-    Ok(opened)
+    Ok(kula_storage::open(Arc::new(disk), &config, &SystemClock::new(), Loss::Refuse)?)
 }
 
 /// The key's first bytes, which are even already: so a scan goes in the order of the keys, as with the peers.

@@ -19,8 +19,8 @@ impl World {
     }
 
     /// Searches as the command does, and checks the promise of the source that it finds.
-    fn search(&self, goal: &Goal, may_bridge: bool) -> Option<Backup> {
-        let mut others = self.repository.alternatives(goal, None, None, may_bridge).unwrap();
+    fn search(&self, goal: &Goal) -> Option<Backup> {
+        let mut others = self.repository.alternatives(goal, None, None).unwrap();
         loop {
             let source = others.find(&|it| it.gaps().is_empty()).unwrap()?;
             let time = if let Goal::Time(time, _) = goal { *time } else { source.cut().unwrap().nothing_after };
@@ -68,7 +68,7 @@ fn a_source_is_found_whenever_one_is_unharmed_and_each_keeps_its_promise() {
             world.backups.keys().flat_map(|it| [it.manifest(), it.part(node)]).filter(|_| random.below(3) == 0),
         );
         harmed.iter().for_each(|object| world.harm(object, random.below(2) == 0));
-        let found = world.search(&Goal::Time(at(time), None), true);
+        let found = world.search(&Goal::Time(at(time), None));
         assert!(found.is_some() || sources.iter().all(|objects| !objects.is_disjoint(&harmed)), "seed {seed}");
         rescued += usize::from(found.is_some() && world.restore(time).is_err());
         bridged += usize::from(found.is_some_and(|it| !it.source_set().bridges.is_empty()));
@@ -88,8 +88,8 @@ fn a_lost_chunk_is_bridged_by_a_follower_that_ran_an_overlap_longer_or_by_a_full
             }
             world.harm(&world.chunks()[1], deletes);
             let (time, goal) = (world.now - 5 * SECOND, Goal::Time(at(world.now - 5 * SECOND), None));
-            assert!(world.restore(time).is_err() && world.search(&goal, false).is_none());
-            let found = world.search(&goal, true);
+            assert!(world.restore(time).is_err());
+            let found = world.search(&goal);
             assert_eq!(found.is_some(), is_found, "{deletes} {beside} {backs_up}");
             if let Some(mut source) = found.filter(|_| backs_up) {
                 let volume = source.cut().unwrap().volume;
@@ -120,9 +120,9 @@ fn the_first_mark_after_a_lost_backup_stands_in_for_it_unless_that_came_late() {
         if !has_manifest {
             world.harm(&lost.manifest(), true);
         }
-        let found = world.search(&Goal::Backup(lost.clone()), true).map(|it| it.cut().unwrap().nothing_after);
+        let found = world.search(&Goal::Backup(lost.clone())).map(|it| it.cut().unwrap().nothing_after);
         assert_eq!(found, stands_in.then(|| at(START + 10 * SECOND)));
-        let others = world.repository.alternatives(&Goal::Backup(lost.clone()), None, None, true).unwrap();
+        let others = world.repository.alternatives(&Goal::Backup(lost.clone()), None, None).unwrap();
         assert_eq!(others.find_late(&|_| true).unwrap().is_some(), !stands_in);
     }
 }
@@ -208,13 +208,13 @@ fn volumes_without_markers_are_found_by_their_chunks_and_hide_no_lost_chunk() {
         }
         let time = world.now - 5 * SECOND;
         let goal = Goal::Time(at(time), None);
-        assert!(world.restore(time).is_ok() && world.search(&goal, false).is_some(), "{lost}");
+        assert!(world.restore(time).is_ok() && world.search(&goal).is_some(), "{lost}");
         let (repository, salvaged) = (&world.repository, world.repository.salvaged_archive().unwrap());
         assert_eq!(repository.restorable(&salvaged), repository.restorable(&archive), "{lost}");
         assert_eq!(repository.lost_markers(&salvaged), Ok(u32::count_ones(lost) as usize));
         let second = volumes.values().nth(1).unwrap();
         world.harm(&archive.chunk(second.id, second.first).unwrap().object(), true);
-        assert!(world.search(&goal, false).is_none(), "{lost}");
+        assert!(world.search(&goal).is_none(), "{lost}");
     }
 }
 

@@ -13,7 +13,7 @@ impl World {
 
     fn source_of(&self, table: Option<&Table>, time: i64) -> Option<Backup> {
         let (goal, table) = (Goal::Time(at(time), None), table.map(|it| (&it.keyspace, &it.name)));
-        self.repository.alternatives(&goal, None, table, true).unwrap().find(&|_| true).unwrap()
+        self.repository.alternatives(&goal, None, table).unwrap().find(&|_| true).unwrap()
     }
 }
 

@@ -62,7 +62,7 @@ proptest! {
     fn the_nearest_rows_under_a_filter_are_those_of_the_joined_replicas(
         writes in vec(write(), 300..600),
         reached in vec(0..4_usize, 1..50),
-        fingerprints_max in select(&[None, Some(0), Some(3), Some(20), Some(999), Some(999)][..]),
+        fingerprints_max in select(&[0_usize, 3, 20, 999, 999][..]),
         row_budget in vec(1..30_usize, 0..2),
         limit in 1..5_usize,
     ) {
@@ -110,7 +110,7 @@ fn a_broad_condition_beside_a_narrow_one_costs_only_its_first_list() {
     for x in 0..600 {
         store.write(&format!("UPDATE t SET x = {x}, v = [{x}], a = 1, tags = {{{}}} WHERE k = {x} AND c = 0", x / 50));
     }
-    store.fingerprints_max = Some(60);
+    store.fingerprints_max = 60;
     let found =
         numbers(&store, "SELECT x FROM t WHERE a = 1 AND tags CONTAINS 9 ORDER BY v ANN OF [-1] LIMIT 10", None);
     assert_eq!((found, cost(&store)), (Vec::from_iter(450..460), (3, 10)));

@@ -64,8 +64,8 @@ pub(super) struct Store {
     /// deadline ever comes.
     pub row_budget: Vec<usize>,
     pub takes_short_pages: bool,
-    /// The length of a list of fingerprints; 0 if a replica has none yet, and None before cluster format 6.
-    pub fingerprints_max: Option<usize>,
+    /// The length of a list of fingerprints; 0 if a replica has none yet.
+    pub fingerprints_max: usize,
     turn: Counter<usize>,
     /// The reads so far.
     pub reads: RefCell<Vec<Read>>,
@@ -99,7 +99,7 @@ impl Store {
             writes: 0,
             row_budget: Vec::new(),
             takes_short_pages: true,
-            fingerprints_max: Some(usize::MAX),
+            fingerprints_max: usize::MAX,
             turn: Counter::new(0),
             reads: RefCell::default(),
         }
@@ -473,18 +473,12 @@ impl Reader for Store {
         Ok(answer)
     }
 
-    fn has_format_6(&self) -> bool {
-        self.fingerprints_max.is_some()
-    }
-
     async fn search_rows(
         &self,
         table: &Arc<Table>,
         RowSearch { search, after, through, count_max }: RowSearch,
     ) -> Result<Option<SearchAnswer>, Infallible> {
         let (budget, versions) = (self.begin(Read::Search), self.versions());
-        let is_list = matches!(search.sought, Sought::Fingerprints(_));
-        assert!(self.has_format_6() || !(is_list || search.among.is_some()));
         if let Sought::View { ref ranges, order } = search.sought {
             let (_, view) = table.views().find(|(_, it)| it.definition.index_id() == search.index).unwrap();
             let (key, mut leading) =
@@ -503,7 +497,7 @@ impl Reader for Store {
         }
         let index = table.indexes().map(|(_, it)| table.index(it).unwrap()).find(|it| it.id == search.index).unwrap();
         let (mut first, mut nearest) = (BTreeSet::new(), Nearest::new(count_max));
-        let mut list = RowList::new(self.fingerprints_max.unwrap_or(0));
+        let mut list = RowList::new(self.fingerprints_max);
         for (_, id, delta) in versions.iter().filter(|(of, id, _)| *of == table.id && id.token <= through) {
             for entry in Entry::all_of(id.key.as_bytes(), delta) {
                 let mut place = Vec::new();
@@ -512,7 +506,7 @@ impl Reader for Store {
                 let print = fingerprint(id.token, entry.row);
                 index.extract(entry, &mut Vec::new(), |bytes| match (&search.sought, index.form) {
                     _ if place <= after || search.among.as_ref().is_some_and(|among| !among.contains(print)) => {}
-                    (Sought::Fingerprints(_), _) if self.fingerprints_max == Some(0) => list.give_up(),
+                    (Sought::Fingerprints(_), _) if self.fingerprints_max == 0 => list.give_up(),
                     (Sought::Fingerprints(ranges), form) => {
                         let term = if matches!(form, Form::Terms(_)) { bytes } else { place.key.as_bytes() };
                         if ranges.iter().any(|range| range.contains(&term.to_vec())) {
@@ -530,7 +524,7 @@ impl Reader for Store {
                 });
             }
         }
-        if is_list {
+        if matches!(search.sought, Sought::Fingerprints(_)) {
             return Ok(Some(SearchAnswer {
                 candidates: vec![list.into_key(through)],
                 next: None,

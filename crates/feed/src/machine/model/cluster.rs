@@ -75,16 +75,11 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    pub fn new(
-        random: Random,
-        nodes: Vec<RingNode>,
-        keyspaces: BTreeMap<Name, KeyspaceSettings>,
-        format: u8,
-    ) -> Cluster {
+    pub fn new(random: Random, nodes: Vec<RingNode>, keyspaces: BTreeMap<Name, KeyspaceSettings>) -> Cluster {
         let key = RingContextKey { id: 1, secret: Secret::new([1; 32]), retired: None };
         let logs = nodes.iter().map(|node| (node.id, Log::default())).collect();
         let first = Ring::first(ClusterId(id(0).0), "test".into(), Partitioner::Murmur3, 16, nodes, key).unwrap();
-        let rings = vec![(0, Ring::new(RingFacts { format, keyspaces, ..first.facts().clone() }).unwrap())];
+        let rings = vec![(0, Ring::new(RingFacts { keyspaces, ..first.facts().clone() }).unwrap())];
         Cluster { random, now: 0, rings, logs, under_way: Vec::new(), acknowledged: Vec::new() }
     }
 
@@ -198,10 +193,9 @@ impl Cluster {
         };
         let changes =
             log.writes[first..end].iter().map(|(number, _)| Blob(number.to_le_bytes().to_vec().into())).collect();
-        let settled = if ring.forgets_history() { ring.version } else { 0 };
         Some(TimedPage {
             page: LogPage { about, changes },
-            settled,
+            settled: ring.version,
             waited_ms: (waited * 1_000).try_into().unwrap(),
             past: None,
         })
@@ -244,7 +238,6 @@ impl Cluster {
             (3, None) => self.commit(vec![StagedChange::Leave { node: old.id }]),
             (4, None) => self.commit([old.id, other.id].map(|node| StagedChange::Leave { node }).into()),
             (5, None) => self.commit(vec![StagedChange::Replicate { keyspace: keyspace(), replication }]),
-            (6, None) => self.push(Ring::new(RingFacts { format: 6, ..ring.facts().next() }).ok()),
             (_, None) => {}
         }
     }

@@ -7,7 +7,7 @@
 mod cluster;
 mod stories;
 
-use super::{Ask, LogReader, Members, Pace, Places, PlacesV1, Progress, Trouble, mutant};
+use super::{Ask, LogReader, Members, Pace, Places, Progress, Trouble, mutant};
 use cluster::{Cluster, at, id, keyspace, member, place};
 use kula_clock::Random;
 use kula_placement::{KeyspaceSettings, Level, Mode, Replication};
@@ -96,17 +96,14 @@ impl World {
         let settings = KeyspaceSettings { mode, ..KeyspaceSettings::default().with_replication(replication) };
         let dc = Some("dc1").filter(|_| mode == Mode::Strict && random.percent(20));
         let last = if random.percent(20) { Token(i64::MIN / 4 * 3 - 1) } else { Token::MAX };
-        let mut cluster =
-            Cluster::new(random, nodes, [(keyspace(), settings)].into(), if seed % 5 == 4 { 5 } else { 6 });
+        let mut cluster = Cluster::new(random, nodes, [(keyspace(), settings)].into());
         cluster.set_away(id(3), seed % 7 == 6);
         World::new(cluster, dc, Token::MIN..=last)
     }
 
     /// The consumer stops, and resumes from its last mark after some seconds.
     fn stop_for(&mut self, seconds: i64) {
-        let is_finalized = self.cluster.rings[self.known].1.forgets_history();
-        let places = if is_finalized { self.saved.clone() } else { PlacesV1::from(self.saved.clone()).into() };
-        self.reader = LogReader::new(Progress::resume(places), Pace::of_table(true));
+        self.reader = LogReader::new(Progress::resume(self.saved.clone()), Pace::of_table(true));
         (self.waiting, self.away_until) = (Vec::new(), self.cluster.now + seconds);
     }
 
@@ -192,9 +189,7 @@ impl World {
         let first = rings.iter().rposition(|(began, _)| *began <= since).unwrap_or(0);
         let groups = rings[first..].iter().flat_map(|(_, ring)| ring.range_groups(&ring.keyspaces[&keyspace()]));
         let mut groups = groups.filter(|group| group.ranges.iter().any(|range| self.tokens.contains(&range.through)));
-        rings[0].1.forgets_history()
-            && !self.cluster.is_sloppy()
-            && groups.all(|group| group.holders.have(Level::MeetsQuorums, self.dc, &is_present))
+        !self.cluster.is_sloppy() && groups.all(|group| group.holders.have(Level::MeetsQuorums, self.dc, &is_present))
     }
 
     /// Runs the model for some seconds, with one write in each and no new faults.

@@ -13,7 +13,7 @@ fn cluster_of(nodes: impl Iterator<Item = RingNode>, keyspaces: &[(&str, &str, M
         let settings = KeyspaceSettings { mode: *mode, ..KeyspaceSettings::default() };
         (name.parse().unwrap(), settings.with_replication(Replication::parse(rf).unwrap()))
     });
-    Cluster::new(Random::new(1), nodes.collect(), keyspaces.collect(), 6)
+    Cluster::new(Random::new(1), nodes.collect(), keyspaces.collect())
 }
 
 fn racked(number: usize) -> RingNode {

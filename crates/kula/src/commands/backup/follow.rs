@@ -18,14 +18,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The cluster format from which a restore names the copies that it reads.
-pub const SOURCES_FROM_FORMAT: u64 = 5;
-/// The cluster format from which the nodes of a restore apply the later masks and revocations of its store.
-pub const LATER_ACCESS_FROM_FORMAT: u64 = 8;
-
 /// Refuses a restore by nodes that would undo the later changes of these columns or roles.
-pub fn check_later_access(format: u64, changed: &[String], advice: &str) -> Result<(), Failure> {
-    let Some(first) = changed.first().filter(|_| format < LATER_ACCESS_FROM_FORMAT) else { return Ok(()) };
+pub fn check_later_access(is_applied: bool, changed: &[String], advice: &str) -> Result<(), Failure> {
+    let Some(first) = changed.first().filter(|_| !is_applied) else { return Ok(()) };
     let why = format!(
         "this restore would undo a later mask or revocation of {first}; run `kula upgrade finalize` first{advice}"
     );
@@ -51,8 +46,10 @@ pub fn start(
     Ok(Order { store: repository.access.clone(), job, sources })
 }
 
-pub fn cluster_format(client: &Client) -> Result<u64, Failure> {
-    Ok(client.ask("GET", "/v1/status", &[], b"")?.json(&client.at)?["format"].as_u64().unwrap_or(0))
+/// Whether the nodes of a restore apply the later masks and revocations of its store.
+pub fn applies_later_access(client: &Client) -> Result<bool, Failure> {
+    let format = client.ask("GET", "/v1/status", &[], b"")?.json(&client.at)?["format"].as_u64();
+    Ok(format.is_some_and(kula_placement::restores_later_access))
 }
 
 /// The reports of the members on a job that is done. The job has succeeded even if they cannot be had.

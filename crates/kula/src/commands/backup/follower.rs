@@ -91,7 +91,6 @@ pub fn run(wanted: &Follow, global: &Global) -> Result<Verdict, Failure> {
             json!({ "title": code.title, "code": code.code, "detail": error.to_string(), "hint": error.next() }),
         ));
     }
-    store::check_cluster(&seed, &wanted.to)?;
     let repository = store::open_or_create(&wanted.to, &wanted.store)?;
     let part = wanted.part.unwrap_or_default();
     let resume = once_it_answers(|| repository.resume(setting.cluster_id, part))?;

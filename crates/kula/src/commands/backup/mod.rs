@@ -36,12 +36,10 @@ const START_GRACE: Duration = kula_backup::limits::MEMBER_TIMEOUT.saturating_mul
 pub fn run(command: &cli::Backup, global: &Global) -> Result<Verdict, Failure> {
     match command {
         cli::Backup::Create { to, store, wait, new_cluster } => {
-            let options = if *new_cluster { json!({ "new_cluster": true }) } else { json!({}) };
             let client = client(global)?;
             check_role(&client)?;
-            store::check_cluster(&client, to)?;
             let repository = store::open_or_create(to, store)?;
-            let backup = create_with(&client, &repository, options, *wait)?;
+            let backup = create(&client, &repository, *wait)?;
             choice::warn_if_shared(&repository, &backup, *new_cluster);
             warn_if_crowded(&repository);
             let sent = print::bytes(backup.manifest().sent_bytes);
@@ -81,7 +79,6 @@ pub fn run(command: &cli::Backup, global: &Global) -> Result<Verdict, Failure> {
             let request =
                 table.as_ref().map(|name| table::request(name, target.as_deref(), *accept_loss)).transpose()?;
             let client = &client(global)?;
-            store::check_cluster(client, &of.from)?;
             let repository = &store::open(&of.from, &of.store)?;
             let table = request.as_ref().map(|request| (&request.keyspace, &request.table));
             let is_off = *accept_loss && of.backup.is_some() && time.is_none();
@@ -111,43 +108,28 @@ fn client(global: &Global) -> Result<Client, Failure> {
 }
 
 /// Refuses a role that may not back up, before a new store gets that role's passphrase for good. The route of the
-/// archive's setting needs a superuser too. Other failures are ignored, because an earlier release lacks that route.
+/// archive's setting needs a superuser too.
 fn check_role(client: &Client) -> Result<(), Failure> {
-    match archive::Setting::of(client) {
-        Err(failure) if failure.code() == Some(codes::NOT_PERMITTED.code) => Err(failure),
-        Ok(_) | Err(_) => Ok(()),
-    }
+    archive::Setting::of(client).map(drop)
 }
 
 /// Makes a backup, which may have gaps. Fails if a node's task does.
 pub fn create(client: &Client, repository: &Repository, wait: Duration) -> Result<Backup, Failure> {
-    create_with(client, repository, json!({}), wait)
-}
-
-fn create_with(client: &Client, repository: &Repository, options: Value, wait: Duration) -> Result<Backup, Failure> {
-    let (backup, members) = create_once(client, repository, options.clone(), wait)?;
+    let (backup, members) = create_once(client, repository, wait)?;
     if !backup.is_out_of_step(&repository.senders(&backup.name, &members)?) {
         return Ok(backup);
     }
     errln!("note: a node took its snapshot for {} too late for logged batches; a second backup follows", backup.name);
-    Ok(create_once(client, repository, options, wait)?.0)
+    Ok(create_once(client, repository, wait)?.0)
 }
 
 /// Returns the members that got the order too.
 fn create_once(
     client: &Client,
     repository: &Repository,
-    options: Value,
     wait: Duration,
 ) -> Result<(Backup, Vec<kula_types::NodeId>), Failure> {
-    let start = |options| follow::start(client, "create", options, repository, None);
-    let order = match start(options) {
-        // A node of 0.3.0 needs this field for another cluster's store, and earlier ones refuse it.
-        Err(Failure::Problem(problem)) if problem["code"] == codes::FOREIGN_STORE.code => {
-            start(json!({ "new_cluster": true }))
-        }
-        started => started,
-    }?;
+    let order = follow::start(client, "create", json!({}), repository, None)?;
     let failures = follow::until_over(client, &AnyOrder::Whole(order.clone()), wait)?;
     let name = &order.job.backup;
     let finished =

@@ -130,10 +130,7 @@ pub fn warn_if_nothing(report: &Report, from: &str) -> bool {
         errln!("WARNING: NO DATA was restored: {from} has no partitions to give");
     }
     if !report.unreported.is_empty() {
-        errln!(
-            "note: the counts lack those of {}, after a restart or from an earlier release",
-            report.unreported.join(" and ").escape_debug()
-        );
+        errln!("note: the counts lack those of {}, after a restart", report.unreported.join(" and ").escape_debug());
     }
     is_nothing
 }

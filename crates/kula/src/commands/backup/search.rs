@@ -1,16 +1,10 @@
 //! The search for a source that gives a restore's whole result, before the command refuses or accepts a loss (ADR 0068).
 
-use super::{
-    archive::{is_early, may_skip_a_mark},
-    follow,
-};
+use super::archive::{is_early, may_skip_a_mark};
 use crate::client::{Client, Failure};
 use kula_backup::{Alternatives, Backup, BackupError, Finding, Goal, Report, Repository, shown_time, words};
 use kula_operator::codes;
 use kula_types::{ClusterId, Name};
-
-/// The cluster format from which an order can lead around a lost chunk.
-const BRIDGES_FROM_FORMAT: u64 = 6;
 
 pub struct Search<'a> {
     pub client: &'a Client,
@@ -132,11 +126,7 @@ impl Search<'_> {
     }
 
     fn alternatives(&self, goal: &Goal, cluster: Option<ClusterId>) -> Result<Option<Alternatives>, Failure> {
-        let format = follow::cluster_format(self.client)?;
-        if self.is_off || format < follow::SOURCES_FROM_FORMAT {
-            return Ok(None);
-        }
-        Ok(Some(self.repository.alternatives(goal, cluster, self.table, format >= BRIDGES_FROM_FORMAT)?))
+        Ok((!self.is_off).then(|| self.repository.alternatives(goal, cluster, self.table)).transpose()?)
     }
 }
 

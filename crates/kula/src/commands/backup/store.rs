@@ -1,9 +1,6 @@
 //! Opens a store. Secrets come from the environment or the terminal, because other users can read a command line.
 
-use crate::{
-    cli::StoreOptions,
-    client::{Client, Failure},
-};
+use crate::{cli::StoreOptions, client::Failure};
 use kula_backup::{
     AzureLogin, AzureSettings, BackupError, Cloud, GoogleLogin, GoogleSettings, Location, Repository, S3Settings,
     StoreUrl,
@@ -39,18 +36,6 @@ pub fn open_or_create(url: &str, options: &StoreOptions) -> Result<Repository, F
     let repository = Repository::create(location, given.expose().as_bytes(), Arc::new(SystemEntropy))?;
     errln!("note: the store is new; keep its passphrase safe, because nothing can be restored without it");
     Ok(repository)
-}
-
-/// Refuses a store that some member may not know, before anything is written to it. An old node could not say what is wrong.
-pub fn check_cluster(client: &Client, url: &str) -> Result<(), Failure> {
-    let url = parsed(url)?;
-    // A store that every format knows needs no request. If this role may not read the status, the node's own check remains.
-    if url.check_format(0).is_err()
-        && let Some(format) = client.ask("GET", "/v1/status", &[], b"")?.json(&client.at)?["format"].as_u64()
-    {
-        url.check_format(format)?;
-    }
-    Ok(())
 }
 
 fn parsed(url: &str) -> Result<StoreUrl, Failure> {

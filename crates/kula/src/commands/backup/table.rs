@@ -14,9 +14,6 @@ use kula_types::Name;
 use serde_json::json;
 use std::time::Duration;
 
-/// The cluster format from which restored rows push no other writes out of the change logs.
-const BULK_FROM_FORMAT: u64 = 6;
-
 /// The source of a restore from a store.
 struct InStore<'a> {
     source: &'a Backup,
@@ -38,11 +35,9 @@ pub(super) fn from_store(
     wait: Duration,
     global: &Global,
 ) -> Result<Verdict, Failure> {
-    let format = follow::cluster_format(search.client)?;
-    let names_sources = format >= follow::SOURCES_FROM_FORMAT;
     let request_for = |source: &Backup| TableRequest {
         backup: Some((search.repository.access.clone(), source.name.clone())),
-        sources: (names_sources || source.cut().is_some()).then(|| source.source_set()),
+        sources: Some(source.source_set()),
         ..request.clone()
     };
     let goal = chosen.goal.clone();
@@ -56,10 +51,10 @@ pub(super) fn from_store(
         request.sources.iter().for_each(|sources| source.leave_out(&sources.left_out));
         Ok(report)
     })?;
-    if format < follow::LATER_ACCESS_FROM_FORMAT {
+    if !follow::applies_later_access(search.client)? {
         let mut masked = search.repository.later(&source)?.masked_columns(&source);
         masked.retain(|column| column.starts_with(&format!("{}.{}.", request.keyspace, request.table)));
-        follow::check_later_access(format, &masked, "")?;
+        follow::check_later_access(false, &masked, "")?;
     }
     let least = archive::check_time(&source, &goal, request.accept_loss)?;
     let in_store = Some(InStore { source: &source, goal });
@@ -102,7 +97,6 @@ fn restore(
     let order = begun.order(request);
     let table = format!("{}.{}", request.keyspace, request.new_name.as_ref().unwrap_or(&request.table));
     note_definitions(&table, request, &begun);
-    warn_of_shared_logs(client, &request.keyspace);
     let same = match in_store {
         Some(InStore { goal: Goal::Backup(name), source }) if source.cut().is_some() => {
             format!(" with --backup {name} and without --accept-loss")
@@ -160,25 +154,9 @@ fn restore(
     Ok(if has_gaps { Verdict::Degraded } else { Verdict::Ok })
 }
 
-fn warn_of_shared_logs(client: &Client, keyspace: &Name) {
-    let is_archived = |setting: archive::Setting| archive::includes(&setting.scope, keyspace.as_str());
-    if follow::cluster_format(client).is_ok_and(|format| format < BULK_FROM_FORMAT)
-        && archive::Setting::of(client).is_ok_and(is_archived)
-    {
-        errln!(
-            "WARNING: until `kula upgrade finalize`, a restore larger than the change logs can leave a GAP in the archive of all keyspaces; run `kula backup create` afterwards"
-        );
-    }
-}
-
 /// Names what the restore has added to the schema besides the table.
 fn note_definitions(table: &str, request: &TableRequest, begun: &TableRestore) {
     let TableRequest { keyspace, table: name, .. } = request;
-    if begun.masked.is_none() {
-        errln!(
-            "WARNING: the node of --at runs an earlier release, which adds no masks: if {keyspace}.{name} has or had any, check those of {table}"
-        );
-    }
     if !begun.added_masks.is_empty() {
         let columns = begun.added_masks.join(", ");
         errln!("note: {table} gets the masks that the source or {keyspace}.{name} has on: {}", columns.escape_debug());
@@ -195,9 +173,6 @@ fn in_cql(name: &Name) -> String {
 
 /// Has the members look for damage in the source, and restricts `request` to the copies that have passed.
 fn survey(client: &Client, request: &mut TableRequest, wait: Duration) -> Result<Report, Failure> {
-    if follow::cluster_format(client)? < follow::SOURCES_FROM_FORMAT {
-        return Ok(Report::default());
-    }
     let asked = TableRequest { surveys: true, ..request.clone() };
     let begun: TableRestore = follow::post(client, "restore-table", &json!(asked))?;
     let mut report = follow::survey(client, &begun.order(&asked), wait)?;

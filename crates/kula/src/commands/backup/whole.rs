@@ -3,7 +3,6 @@
 use super::{
     archive, follow, outcome,
     search::{Chosen, Search},
-    verify,
 };
 use crate::{
     cli::{Global, Output},
@@ -17,9 +16,6 @@ use kula_backup::{
 use kula_operator::codes;
 use serde_json::json;
 use std::time::Duration;
-
-/// The cluster format from which the nodes share a verification.
-const VERIFIES_FROM_FORMAT: u64 = 4;
 
 pub struct Restore<'a> {
     pub client: &'a Client,
@@ -37,8 +33,7 @@ impl Restore<'_> {
         Chosen { mut backup, goal }: Chosen,
         skips_verify: bool,
     ) -> Result<Verdict, Failure> {
-        let format = follow::cluster_format(self.client)?;
-        let names_sources = format >= follow::SOURCES_FROM_FORMAT;
+        let applies_later = follow::applies_later_access(self.client)?;
         let findings = [&self.repository.verify_header()?[..], backup.findings()].concat();
         let mut report = Report::default();
         report.findings = findings.iter().map(Finding::from).collect();
@@ -48,7 +43,7 @@ impl Restore<'_> {
                 if !self.may_restore(it) || (!verifies && it.cut().is_none()) {
                     return Ok(Report::default());
                 }
-                if names_sources { self.survey(it) } else { self.verify(it, format) }
+                self.survey(it)
             };
             let (best, surveyed) = search.best(Chosen { backup, goal: goal.clone() }, &survey)?;
             backup = best;
@@ -64,13 +59,11 @@ impl Restore<'_> {
             }
             let least = archive::check_time(&backup, &goal, self.accepts_loss)?;
             let access = self.later_access(&backup)?;
-            follow::check_later_access(format, &access.concat(), ", or give --old-access")?;
-            let mut sources = names_sources.then(|| backup.source_set());
-            sources.iter_mut().for_each(|sources| {
-                sources.old_access = self.has_old_access && format >= follow::LATER_ACCESS_FROM_FORMAT
-            });
-            match restore_from(self.client, self.repository, &backup.name, sources, self.wait) {
-                Err(failure) if names_sources && !verifies && is_damage(&failure) => {
+            follow::check_later_access(applies_later, &access.concat(), ", or give --old-access")?;
+            let mut sources = backup.source_set();
+            sources.old_access = self.has_old_access && applies_later;
+            match restore_from(self.client, self.repository, &backup.name, Some(sources), self.wait) {
+                Err(failure) if !verifies && is_damage(&failure) => {
                     errln!("note: the restore has met damage, and begins again after a verification");
                     (verifies, has_begun) = (true, true);
                 }
@@ -110,22 +103,6 @@ impl Restore<'_> {
         let report = follow::survey(self.client, &order, self.wait)?;
         backup.leave_out(&report.left_out);
         Ok(report)
-    }
-
-    /// The verification for a cluster whose upgrade is not finalized, which needs every copy.
-    fn verify(&self, backup: &Backup, format: u64) -> Result<Report, Failure> {
-        let verified = if format < VERIFIES_FROM_FORMAT {
-            verify(self.repository, backup)
-        } else {
-            let (store, name) = (self.repository.access.clone(), backup.name.clone());
-            let started: Started = follow::post(self.client, "verify", &json!({ "store": store, "backup": name }))?;
-            errln!("task {} verifies the backup first", started.task);
-            follow::until_over(self.client, &started.with(Work::Verify { store, backup: name }), self.wait).map(drop)
-        };
-        if verified.as_ref().is_err_and(is_damage) {
-            errln!("note: after `kula upgrade finalize` a restore reads the other copies instead");
-        }
-        verified.map(|()| Report::default())
     }
 
     fn refuse(&self, backup: &Backup, report: &Report) -> Result<Verdict, Failure> {

@@ -36,7 +36,7 @@ pub fn find(given: Option<&str>, option: &str, client: &Client, global: &Global)
             Err(identity.refusal(&address, option).into())
         }
     };
-    match identity.cql_port(client) {
+    match identity.cql_port() {
         PORT => checked(usual),
         // A container's own port may be mapped to the usual one.
         port => checked(format!("{host}:{port}")).or_else(|failure| checked(usual).map_err(|_| failure)),

@@ -1,21 +1,13 @@
 //! Gets a node's document for a bundle: through the node of `--at`, or else at the node's own HTTP port.
 //!
-//! The second way reaches a node that is cut off from the first, and the nodes of a cluster before format 6.
+//! The second way reaches a node that is cut off from the first.
 
 use crate::client::{Client, Failure};
-use kula_actor::limits::LOG_LINES_KEPT;
-use kula_clock::stopwatch::now;
 use kula_operator::limits::DIAGNOSTICS_TIMEOUT;
-use serde_json::{Value, json};
-use std::{
-    io::{BufRead, Read},
-    time::Duration,
-};
+use serde_json::Value;
+use std::time::Duration;
 
 const ROUTE: &str = "/v1/diagnostics";
-/// Time and bytes after which a log that never falls silent is cut. The kept lines come first, and are at most 4 MiB.
-const LOG_TIME_MAX: Duration = Duration::from_secs(4);
-const LOG_BYTES_MAX: u64 = 8 << 20;
 
 pub struct Source {
     seed: Client,
@@ -29,7 +21,7 @@ impl Source {
     }
 
     pub fn own(&self) -> Result<Value, Failure> {
-        document(&self.seed)
+        get(&self.seed, ROUTE)
     }
 
     /// The document of the node in a row of a status, or the reasons why both ways have failed.
@@ -38,7 +30,6 @@ impl Source {
             Ok(document) => match document["gap"].as_str() {
                 None => return Ok(document),
                 Some("unreachable") => "no connection".into(),
-                Some("unsupported") => "not relayed before kula upgrade finalize".into(),
                 Some("busy") => "too many bundles at once".into(),
                 Some(_) => "no answer in time".into(),
             },
@@ -55,7 +46,7 @@ impl Source {
         if get(&client, "/v1/ring").map_err(|failure| reason(&failure))?["cluster_id"] != self.ring["cluster_id"] {
             return Err("another cluster answers there".into());
         }
-        let document = document(&client).map_err(|failure| reason(&failure))?;
+        let document = get(&client, ROUTE).map_err(|failure| reason(&failure))?;
         if document["mailboxes"]["node"] == node["name"] {
             Ok(document)
         } else {
@@ -72,37 +63,4 @@ fn reason(failure: &Failure) -> String {
 
 fn get(client: &Client, path: &str) -> Result<Value, Failure> {
     client.expect("GET", path, &[], b"")?.json(&client.at)
-}
-
-fn document(client: &Client) -> Result<Value, Failure> {
-    match get(client, ROUTE) {
-        Ok(document) if document["status"].is_object() => Ok(document),
-        Ok(_) => by_single_routes(client),
-        Err(Failure::Problem(problem)) if problem["status"] == 404 => by_single_routes(client),
-        Err(failure) => Err(failure),
-    }
-}
-
-/// The same document from the routes that earlier releases have too.
-fn by_single_routes(client: &Client) -> Result<Value, Failure> {
-    Ok(json!({
-        "status": get(client, "/v1/status")?,
-        "settings": get(client, "/v1/config")?,
-        "metrics": String::from_utf8_lossy(&client.expect("GET", "/metrics", &[], b"")?.body),
-        "mailboxes": get(client, "/v1/actors")?,
-        "log": kept_log(client)?,
-    }))
-}
-
-/// An id that the node never gave starts the stream at its oldest line. A heartbeat after a line means that no more wait.
-fn kept_log(client: &Client) -> Result<Vec<String>, Failure> {
-    let (stream, began, mut log) = (client.stream("/v1/events", Some("0"))?, now(), Vec::new());
-    for line in stream.take(LOG_BYTES_MAX).lines() {
-        let line = line.map_err(|error| client.unreachable(&error.into()))?;
-        log.extend(line.strip_prefix("data: ").map(str::to_owned));
-        if (line == ":" && !log.is_empty()) || log.len() > LOG_LINES_KEPT || began.elapsed() > LOG_TIME_MAX {
-            break;
-        }
-    }
-    Ok(log)
 }

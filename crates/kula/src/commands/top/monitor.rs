@@ -180,7 +180,6 @@ impl Monitor {
         }
     }
 
-    /// A node of an earlier release has no such route, and its tables are then left out.
     fn follow_usage(&self) {
         loop {
             let source = self.lock().source.clone();

@@ -6,8 +6,6 @@ use serde_json::Value;
 
 /// Feeds that get a line. The node sends those with the most lag first.
 const FEEDS_MAX: usize = 20;
-/// The cluster format from which a node asks the others.
-const FORMAT_WITH_FOLLOWERS: u64 = 6;
 
 pub(super) fn lines(status: &Value) -> Vec<String> {
     let (feeds, unknown) = (list(&status["feeds"]), list(&status["followers_unknown_at"]));
@@ -16,9 +14,7 @@ pub(super) fn lines(status: &Value) -> Vec<String> {
     if feeds.len() > FEEDS_MAX {
         lines.push(format!("feeds: {} more (kula status --json)", feeds.len() - FEEDS_MAX));
     }
-    if !unknown.is_empty() && status["format"].as_u64().is_some_and(|format| format < FORMAT_WITH_FOLLOWERS) {
-        lines.push("archive and feeds: those of other nodes are listed after kula upgrade finalize".into());
-    } else if !lines.is_empty() && !unknown.is_empty() {
+    if !lines.is_empty() && !unknown.is_empty() {
         lines.push(format!("archive and feeds: no word from {}", Vec::from_iter(unknown.iter().map(text)).join(", ")));
     }
     lines

@@ -90,7 +90,7 @@ fn encryption(status: &Value) -> Vec<String> {
     by_state.iter().map(line).collect()
 }
 
-/// The age of the oldest seal, and the held share of some keyspaces. None while rounds are off, and for earlier releases.
+/// The age of the oldest seal, and the held share of some keyspaces. None while rounds are off.
 pub fn seal(seal: &Value) -> Option<String> {
     const NAMED_MAX: usize = 6;
     let (age, held) = (in_words(seal["age_ms"].as_u64()?, " "), seal["held"].as_object()?);
@@ -104,7 +104,7 @@ pub fn seal(seal: &Value) -> Option<String> {
     Some(format!("seals: the oldest range is {age} behind{held}"))
 }
 
-/// The build of the node that answered, and the format that its cluster writes. None for a node of 0.1.0.
+/// The build of the node that answered, and the format that its cluster writes.
 fn build(status: &Value) -> Option<String> {
     let build = status.get("build")?;
     let format = status["format"].as_u64().map(|format| format!("; cluster format {format}")).unwrap_or_default();

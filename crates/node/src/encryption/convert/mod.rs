@@ -14,7 +14,7 @@ mod volume;
 pub use mark::check_finished;
 pub(crate) use mark::forget_unfinished_copy;
 
-use super::{EncryptionError, MasterKeys, check_format_if, examine_files};
+use super::{EncryptionError, MasterKeys, examine_files};
 use crate::{StartError, config::Config};
 use kula_disk::{
     Disk, DiskError, DiskLock,
@@ -238,9 +238,7 @@ impl Job<'_> {
         master: &MasterKey,
         tell: &mut dyn FnMut(Progress),
     ) -> Result<Outcome, StartError> {
-        if let Some(ring) = kula_ring::load(decrypted)? {
-            check_format_if(true, &ring)?;
-        }
+        kula_ring::load(decrypted)?;
         let (source, target) = (&**self.source.disk(), self.target.unwrap_or(self.source));
         let survey = Survey::of(self.source, &self.foreign)?;
         // A node may run in a snapshot.

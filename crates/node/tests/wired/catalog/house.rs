@@ -6,7 +6,7 @@ use kula_actor::{
     ActorRef, ActorThread, Intensity, KulaContext, MailboxConfig, OnPanic, Reply, Snapshot, Subscriber, child,
     supervised,
 };
-use kula_catalog::{CatalogActor, CatalogError, CreateKeyspace, CreateTable, SchemaHandle};
+use kula_catalog::{CatalogActor, CatalogError, Changed, Command, SchemaHandle, Submit};
 use kula_clock::{Hlc, SeededEntropy};
 use kula_disk::SimDisk;
 use kula_gossip::{About, Gossip, GossipConfig, GossipEvent, Membership};
@@ -131,7 +131,13 @@ impl Node {
         };
         let ring = kula_ring::open(&disk, opening).unwrap();
         let schema = kula_catalog::open(&disk, None).unwrap();
-        let join = Join { seeds, expect: Some(3), partitions: 256, is_bound: false };
+        let join = Join {
+            seeds,
+            expect: Some(3),
+            partitions: 256,
+            is_bound: false,
+            format_max: kula_placement::form::FORMAT_NEWEST,
+        };
         let hlc = Arc::new(Hlc::starting_above(None));
         hlc.extend(Timestamp::MAX);
         let parts = ControlParts { ring, schema, me, join, drawn, hlc };
@@ -168,8 +174,10 @@ impl Node {
     pub fn create_keyspace(&self, name: &str, rf: u32) -> impl Future<Output = Result<Keyspace, CatalogError>> + use<> {
         let (reply, answer) = Reply::pair();
         let settings = KeyspaceSettings { rf, ..KeyspaceSettings::default() };
-        self.catalog.tell(CreateKeyspace { name: name.parse().unwrap(), settings, reply }).unwrap();
-        async move { answer.await.unwrap() }
+        self.catalog
+            .tell(Submit { command: Command::CreateKeyspace { name: name.parse().unwrap(), settings }, reply })
+            .unwrap();
+        async move { answer.await.unwrap().map(keyspace_of) }
     }
 
     pub fn create_table(
@@ -180,8 +188,10 @@ impl Node {
         let (reply, answer) = Reply::pair();
         let (keyspace, name, kind) = (keyspace.parse().unwrap(), name.parse().unwrap(), TableKind::Causal);
         let definition = TableDefinition::simple(name, kind, TableOptions::default());
-        self.catalog.tell(CreateTable { keyspace, definition, reply }).unwrap();
-        async move { answer.await.unwrap() }
+        self.catalog
+            .tell(Submit { command: Command::CreateTable { keyspace, definition, masks: Vec::new() }, reply })
+            .unwrap();
+        async move { answer.await.unwrap().map(table_of) }
     }
 
     pub fn commit(&self, change: RingChange) -> impl Future<Output = Result<u64, RingError>> + use<> {
@@ -210,4 +220,14 @@ pub async fn until(what: &str, so: impl Fn() -> bool) -> Duration {
 /// Runs nodes on one thread.
 pub fn run(story: impl Future<Output = ()>) {
     System::new().block_on(crate::stepped::run(story));
+}
+
+pub fn keyspace_of(changed: Changed) -> Keyspace {
+    let Changed::Keyspace(keyspace) = changed else { panic!("{changed:?}") };
+    keyspace
+}
+
+pub fn table_of(changed: Changed) -> Arc<Table> {
+    let Changed::Table(table) = changed else { panic!("{changed:?}") };
+    table
 }

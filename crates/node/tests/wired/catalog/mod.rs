@@ -1,7 +1,7 @@
 //! Ring and catalogue of real nodes over loopback: a first ring, agreement, a minority, a restart.
 
 #[cfg(test)]
-mod house;
+pub mod house;
 
 #[cfg(test)]
 mod tests {

@@ -71,6 +71,7 @@ pub fn ring(addresses: &[String], settings: &KeyspaceSettings) -> Ring {
         transfer: None,
         owned_since: Vec::new(),
         format: kula_placement::form::FORMAT_NEWEST,
+        is_converted: false,
     })
     .unwrap()
 }

@@ -224,8 +224,6 @@ fn what_cannot_be_granted_is_refused_by_name() {
         assert_eq!(get(path, &[("Kula-Consistency", level)]), "404 K0404", "{level}");
     }
     let mut put = |headers: &[(&str, &str)]| client.ask("PUT", path, headers, b"x").problem();
-    assert_eq!(put(&[("If-None-Match", "*")]), "501 K0502");
-    assert_eq!(put(&[("If-Match", "\"a\"")]), "501 K0502");
     assert_eq!(put(&[("Content-Encoding", "gzip")]), "415 K0122");
     assert_eq!(put(&[("Kula-TTL", "never")]), "400 K0105");
     assert_eq!(put(&[("Kula-TTL", "1"), ("Kula-TTL", "2")]), "400 K0105");

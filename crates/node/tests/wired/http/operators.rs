@@ -321,8 +321,9 @@ fn a_scrub_names_a_damaged_block_and_the_next_one_may_give_it_up() {
     let mut client = Client::to(node.address);
     assert_eq!(client.ask("PUT", "/kv/kv/default/a", &[], b"x").status, 204);
     done(&mut client, r#"{"kind":"flush"}"#);
-    let (data, bytes) = node.disk.files().into_iter().find(|(name, _)| name.ends_with("-Data.db")).unwrap();
-    node.disk.flip_bit(&data, bytes / 2, 0).unwrap();
+    let (data, _) = node.disk.files().into_iter().find(|(name, _)| name.ends_with("-Data.db")).unwrap();
+    // The first block follows the file's header.
+    node.disk.flip_bit(&data, 70, 0).unwrap();
     let mut scrub = |order: &str| {
         let started = client.ask("POST", "/v1/tasks", &[("Content-Type", "application/json")], order.as_bytes());
         let task = ended_task(&mut client, &started.json()["id"]);

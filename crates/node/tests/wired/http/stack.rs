@@ -201,7 +201,13 @@ async fn wire(disk: Arc<dyn Disk>, wiring: Wiring) -> Wired {
 
     let listener = OsNet.listen("127.0.0.1:0").await.unwrap();
     let peer_address = listener.address().unwrap();
-    let join = Join { seeds: vec![me.address.clone()], expect: Some(3), partitions: 256, is_bound: false };
+    let join = Join {
+        seeds: vec![me.address.clone()],
+        expect: Some(3),
+        partitions: 256,
+        is_bound: false,
+        format_max: kula_placement::form::FORMAT_NEWEST,
+    };
     let parts = ControlParts { ring, schema, me, join, drawn, hlc: hlc.clone() };
     let Alone { peers, gossip, control } = layers::alone(&mut base, listener, parts);
     let data = layers::data(&mut base, &peers, &control, Handoff::none(), opened);

@@ -21,7 +21,6 @@ use kula_wire::verbs::{
 use std::{
     cell::RefCell,
     collections::{BTreeMap, BTreeSet},
-    time::Duration,
 };
 
 /// The slots that this node owns.
@@ -31,16 +30,6 @@ struct Slots {
     records: BTreeMap<DecoratedKey, (Timestamp, Vec<(TableId, Token)>)>,
     /// The tombstones that some owner may lack.
     clears: Vec<(DecoratedKey, Key)>,
-}
-
-/// Before cluster format 6: waits for the records that this node has now. Later ones are dated above the horizon.
-pub async fn drain(node: &Node) -> Result<(), Blocker> {
-    let Some(log) = node.schema().batch_log() else { return Ok(()) };
-    if wait_for_records(node, &log, limits::SEAL_STEP_MAX).await?.records.is_empty() {
-        Ok(())
-    } else {
-        Err(Blocker::Batches)
-    }
 }
 
 /// Lists each record that this node has now, unless every quorum has an owner with the record's clear.
@@ -59,7 +48,7 @@ pub async fn answer(node: &Node, request: ListBatches) -> Result<ListedBatches, 
         });
     };
     let settings = ring.settings(&log.keyspace).ok_or(Blocker::OtherRing)?;
-    let Slots { records, clears } = wait_for_records(node, &log, limits::BATCH_WAIT).await?;
+    let Slots { records, clears } = wait_for_records(node, &log).await?;
     let mut unfinished = Vec::from_iter(records.into_values().flat_map(|(_, changed)| changed));
     unfinished.sort_unstable();
     unfinished.dedup_by_key(|(table, token)| (*table, ring.partition(*token)));
@@ -74,9 +63,9 @@ pub async fn answer(node: &Node, request: ListBatches) -> Result<ListedBatches, 
     Ok(ListedBatches { ring_version, has_log: true, unfinished, unlisted: unlisted.into_iter().collect() })
 }
 
-/// The slots once their present records are gone, or after `patience`. Records that came meanwhile are left out.
-async fn wait_for_records(node: &Node, log: &Table, patience: Duration) -> Result<Slots, Blocker> {
-    let until = node.now.get().after(patience);
+/// The slots once their present records are gone, or after `BATCH_WAIT`. Records that came meanwhile are left out.
+async fn wait_for_records(node: &Node, log: &Table) -> Result<Slots, Blocker> {
+    let until = node.now.get().after(limits::BATCH_WAIT);
     let (mut slots, mut pause) = (read(node, log).await?, limits::RETRY);
     while !slots.records.is_empty() && node.now.get() < until {
         node.sleep(pause.min(until.since(node.now.get()))).await;

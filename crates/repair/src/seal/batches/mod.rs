@@ -7,7 +7,7 @@
 mod member;
 mod waiting;
 
-pub use member::{answer, drain};
+pub use member::answer;
 pub use waiting::WaitingRounds;
 
 use super::guests::ranges;
@@ -34,7 +34,7 @@ pub struct Listing {
 
 /// Has the present members list the log. All owners of the scope must have settled under the fence of `horizon`.
 pub async fn list(node: &Node, horizon: Horizon, scope: &Scope, present: &[NodeId]) -> Listing {
-    let (ring, number) = (node.ring(), node.waiting_rounds.borrow_mut().next_number());
+    let (ring, number) = (node.ring(), node.seal.waiting_rounds.borrow_mut().next_number());
     let request = ListBatches { ring_version: ring.version };
     let ask = async |member: NodeId| match member == node.me {
         true => Some((member, answer(node, request).await.ok()?)),
@@ -49,7 +49,7 @@ pub async fn list(node: &Node, horizon: Horizon, scope: &Scope, present: &[NodeI
         Vec::from_iter(lists.iter().map(|(member, it)| (*member, partitions_of(&ring, &schema, &it.unfinished))));
     let (unlisted, absent) = unlisted(&ring, &schema, &lists);
     let all_named = named.iter().map(|(_, named)| named).collect();
-    node.waiting_rounds.borrow_mut().add(number, horizon.epoch, scope, &all_named, &unlisted);
+    node.seal.waiting_rounds.borrow_mut().add(number, horizon.epoch, scope, &all_named, &unlisted);
     let held = named.iter().map(|(member, named)| (*member, named.intersection(scope)));
     Listing { held: held.filter(|(_, held)| !held.is_empty()).collect(), absent: absent.into_iter().collect() }
 }
@@ -69,7 +69,7 @@ async fn list_of(node: &Node, peer: NodeId, request: ListBatches) -> Option<List
 
 /// Divides a scope that is about to be sealed into parts, each with the epoch whose grace begins with this seal.
 pub fn remembered(node: &Node, scope: &Scope) -> Vec<(Scope, Option<u32>)> {
-    node.waiting_rounds.borrow().remembered(scope)
+    node.seal.waiting_rounds.borrow().remembered(scope)
 }
 
 /// Whole ring partitions are held, so that single keys add no borders to the schema.

@@ -43,7 +43,6 @@ pub struct Merge {
     /// Last token whose partitions are all in finished pieces. None before the first piece.
     merged_through: Option<Token>,
     compression: Compression,
-    format: u16,
     /// Size from which a piece ends at the next slot boundary, as it does from `limits::SLOT_PIECE_BYTES`. From twice this
     /// size on, it ends at the next token.
     piece_bytes: u64,
@@ -201,7 +200,6 @@ impl Merge {
             inputs,
             merged_through: None,
             compression,
-            format: sstable::FORMAT_BEFORE_FINALIZE,
             piece_bytes: limits::MERGE_PIECE_BYTES / 2,
             keep_free_bytes: 0,
             generation: 0,
@@ -227,11 +225,6 @@ impl Merge {
     #[must_use]
     pub fn without_votes_below(self, vote_fences: Horizons) -> Merge {
         Merge { vote_fences, ..self }
-    }
-
-    #[must_use]
-    pub fn in_format(self, format: u16) -> Merge {
-        Merge { format, ..self }
     }
 
     /// A merge that drops the cells of these columns, given in order.
@@ -454,7 +447,7 @@ impl Merge {
         purge: Option<&Purge>,
         pace: &mut dyn FnMut(usize) -> ControlFlow<()>,
     ) -> Result<Written, MergeError> {
-        let options = WriteOptions { format: self.format, ..WriteOptions::new(self.table, self.compression) };
+        let options = WriteOptions::new(self.table, self.compression);
         let mut writer: Option<SstableWriter> = None;
         let mut open: Option<OpenPartition> = None;
         let (mut check_space_at, mut purged, mut kept, mut obstructed, mut end) = (0, 0, 0, 0, through);

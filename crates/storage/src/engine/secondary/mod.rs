@@ -37,12 +37,9 @@ pub(super) use stale::StaleEntries;
 
 use super::sstable::SstableError;
 use kula_disk::DiskError;
-use kula_index::{Index, Secondary};
+use kula_index::Secondary;
 use kula_types::TableId;
 use std::{collections::BTreeMap, sync::Arc};
-
-/// The indexes of each table that has any, sorted by id.
-pub type IndexesByTable = BTreeMap<TableId, Arc<[Index]>>;
 
 /// The indexes and views of each table that has any, sorted by id.
 pub type SecondariesByTable = BTreeMap<TableId, Arc<[Secondary]>>;

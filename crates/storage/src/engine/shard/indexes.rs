@@ -34,8 +34,6 @@ pub(super) struct ShardIndexes {
     pub frozen: Arc<MemoryIndexes>,
     /// Whether the schema's indexes are known. Before that no file is needless.
     is_told: bool,
-    /// Whether the indexes were last set under cluster format 6, which allows fingerprints.
-    has_fingerprints: bool,
     /// Whether there have been indexes since the start, so that a piece of a merge may come with an index file.
     pub were_any: bool,
     /// This shard's share of `APPROXIMATE_VECTORS_MIN`.
@@ -72,8 +70,7 @@ impl Shard {
     /// Replaces the indexes of all tables. A new one reads the memtables at once, and SSTables by `next_index_job`.
     pub fn set_indexes(&mut self, wanted: Arc<SecondariesByTable>) {
         self.indexes.is_told = true;
-        self.indexes.has_fingerprints = self.writer.appends;
-        let wanted = if self.writer.appends { Arc::new(with_fingerprints(&wanted)) } else { wanted };
+        let wanted = Arc::new(with_fingerprints(&wanted));
         self.indexes.were_any |= !wanted.is_empty();
         if wanted == self.settings.indexes {
             return;
@@ -112,18 +109,12 @@ impl Shard {
 
     /// The job for the next SSTable that lacks an index, or else for one that has a dropped index; None if all is in order.
     pub fn next_index_job(&mut self) -> Option<IndexJob> {
-        if self.indexes.is_told && self.writer.appends && !self.indexes.has_fingerprints {
-            self.set_indexes(Arc::clone(&self.settings.indexes));
-        }
         let mut outdated: Vec<(bool, Arc<Sstable>)> = Vec::new();
         let unindexed = if self.indexes.is_told { mem::take(&mut self.totals.unindexed) } else { BTreeSet::new() };
         for table in &unindexed {
             let sstables = self.sstables(*table);
             let wanted = || self.settings.indexes(*table).iter().map(|index| index.id());
-            // After a start the schema may come before the cluster's format, and fingerprints must last until then.
-            let counts = |id: &IndexId| self.writer.appends || *id != Secondary::Fingerprints.id();
-            let differs =
-                |it: &&Arc<Sstable>| !it.secondary.iter().flat_map(|file| file.ids()).filter(counts).eq(wanted());
+            let differs = |it: &&Arc<Sstable>| !it.secondary.iter().flat_map(|file| file.ids()).eq(wanted());
             outdated.extend(sstables.iter().filter(differs).map(|it| (wanted().all(|id| has(it, id)), it.clone())));
         }
         for (_, sstable) in

@@ -170,7 +170,6 @@ impl Shard {
         Merge::new(self.index, plan.table, inputs, self.settings.compression(plan.table))
             .above(self.settings.floor(plan.table))
             .without_votes_below(self.settings.vote_fences(plan.table))
-            .in_format(self.settings.format)
             .without_columns(self.settings.dropped_columns(plan.table))
     }
 }

@@ -29,7 +29,7 @@ impl Shard {
             overlap: self.overlap(),
             directory: layout::shard_dir(self.index),
             generation: self.next_generation(),
-            options: WriteOptions { format: self.settings.format, ..options },
+            options,
             table_floor: self.settings.floor(table),
             dropped_columns: self.settings.dropped_columns(table),
             indexes: self.settings.indexes(table).to_vec(),

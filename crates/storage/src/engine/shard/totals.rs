@@ -17,7 +17,6 @@ use std::{cmp::Reverse, collections::BTreeSet, sync::Arc};
 #[derive(Default)]
 pub(super) struct Totals {
     pub bytes: u64,
-    pub plain_bytes: u64,
     pub without_filter: u64,
     pub paged_filters: u64,
     /// Each table's largest number of SSTables that share a token.
@@ -59,7 +58,6 @@ impl Totals {
         for sstable in sstables {
             let (file, bytes) = (sstable.meta().file, sstable.meta().bytes());
             add(&mut self.bytes, bytes);
-            add(&mut self.plain_bytes, sstable.statistics().plain_bytes);
             add(&mut self.without_filter, (!sstable.has_filter()).into());
             add(&mut self.paged_filters, sstable.has_paged_filter().into());
             siblings = siblings.max(sstable.statistics().siblings_max());

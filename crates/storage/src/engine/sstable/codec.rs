@@ -128,8 +128,7 @@ pub(super) struct Packer {
     /// As long as the largest result so far could have been, so that it is not filled with zeros for each frame.
     packed: Vec<u8>,
     pub is_dense: bool,
-    /// The packer of narrow blocks; None in a format that lacks them.
-    pub narrower: Option<Box<Narrower>>,
+    narrower: Box<Narrower>,
     /// Buffers of `dense::split`: each stream, and all of them together.
     streams: (Vec<Vec<u8>>, Vec<u8>),
 }
@@ -139,7 +138,7 @@ impl Packer {
         let lz4 = (compression != Compression::None).then(|| Box::new(CompressTable::large()));
         // Without memory for zstd's tables blocks are stored as LZ4.
         let zstd = (compression == Compression::Zstd).then(|| zstd_compressor().ok()).flatten();
-        Packer { lz4, zstd, packed: Vec::new(), is_dense: false, narrower: None, streams: Default::default() }
+        Packer { lz4, zstd, packed: Vec::new(), is_dense: false, narrower: Box::default(), streams: Default::default() }
     }
 
     /// The codec and the body of a frame with these plain bytes.
@@ -148,8 +147,8 @@ impl Packer {
             return (Codec::Raw, plain);
         };
         let mut best = (codec, &self.packed[..length]);
-        if let (Codec::Lz4 | Codec::DenseLz4, Some(narrower)) = (codec, &mut self.narrower)
-            && let Some(body) = narrower.pack(best.1).filter(|body| is_readable(plain, body.len()))
+        if let Codec::Lz4 | Codec::DenseLz4 = codec
+            && let Some(body) = self.narrower.pack(best.1).filter(|body| is_readable(plain, body.len()))
         {
             best = (if codec == Codec::Lz4 { Codec::NarrowLz4 } else { Codec::DenseNarrowLz4 }, body);
         }

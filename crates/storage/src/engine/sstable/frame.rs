@@ -12,12 +12,8 @@ use bytes::Bytes;
 use crc32c::{crc32c, crc32c_append};
 use kula_types::Cursor;
 
-/// The highest format version that this program reads and writes.
+/// The format version that this program writes. It reads all earlier ones too.
 pub const FORMAT_VERSION: u16 = 4;
-/// The version of the cluster formats 4 and 5, which has dense blocks and no narrow ones.
-pub const FORMAT_DENSE: u16 = 3;
-/// The version that is written until the cluster's upgrade is finalized, because earlier releases read it.
-pub const FORMAT_BEFORE_FINALIZE: u16 = 2;
 pub(super) const FILE_HEADER_BYTES: usize = 48;
 pub(super) const FRAME_HEADER_BYTES: usize = 16;
 
@@ -112,12 +108,6 @@ pub(super) struct FrameWriter {
 impl FrameWriter {
     pub fn new(seed: Seed, compression: Compression) -> Self {
         FrameWriter { seed, packer: Packer::new(compression) }
-    }
-
-    /// Allows the codecs of this format version.
-    pub fn in_format(mut self, version: u16) -> Self {
-        self.packer.narrower = (version > FORMAT_DENSE).then(Box::default);
-        self
     }
 
     /// Sets whether the next blocks are data blocks that are split into streams.

@@ -54,7 +54,7 @@ pub use cache::{BlockCache, CacheStatistics, Caching};
 pub use copy::SstableCopy;
 pub(super) use entries::EntryBlock;
 pub use error::{DamageKind, SstableError, TokenSpan};
-pub use frame::{FORMAT_BEFORE_FINALIZE, FORMAT_DENSE, FORMAT_VERSION};
+pub use frame::FORMAT_VERSION;
 pub use kula_types::Compression;
 pub use large::BlockTerms;
 pub(crate) use meter::Meter;

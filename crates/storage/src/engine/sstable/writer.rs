@@ -10,7 +10,7 @@ use super::{
     compression_info::CompressionInfoBuilder,
     error::SstableError,
     filter::FilterBuilder,
-    frame::{Extent, FORMAT_BEFORE_FINALIZE, FORMAT_VERSION, FrameWriter, Seed},
+    frame::{Extent, FORMAT_VERSION, FrameWriter, Seed},
     index::IndexBuilder,
     limits::{
         BLOCK_BYTES_DEFAULT, BLOCK_BYTES_MAX, BLOCK_BYTES_MIN, BLOCK_BYTES_ZSTD, DENSE_BLOCK_FACTOR,
@@ -38,23 +38,14 @@ pub struct WriteOptions {
     pub compression: Compression,
     /// The span of the commit log that the table makes superfluous, if it comes from a memtable.
     pub log: Option<LogSpan>,
-    /// From `FORMAT_BEFORE_FINALIZE` to `FORMAT_VERSION`.
-    pub format: u16,
-    /// Whether a small table becomes one file, if the format allows it.
+    /// Whether a small table becomes one file.
     pub may_be_one_file: bool,
 }
 
 impl WriteOptions {
     pub fn new(table: TableId, compression: Compression) -> Self {
         let block_bytes = if compression == Compression::Zstd { BLOCK_BYTES_ZSTD } else { BLOCK_BYTES_DEFAULT };
-        WriteOptions {
-            table,
-            block_bytes,
-            compression,
-            log: None,
-            format: FORMAT_BEFORE_FINALIZE,
-            may_be_one_file: true,
-        }
+        WriteOptions { table, block_bytes, compression, log: None, may_be_one_file: true }
     }
 }
 
@@ -65,6 +56,7 @@ pub(super) struct TableFiles<'a> {
     pub prefix: &'a str,
     pub file: FileId,
     pub generation: u64,
+    /// A copy keeps the format of its source.
     pub format: u16,
     /// Whether files are created only once their buffer is full, because the table may become one file.
     pub is_deferred: bool,
@@ -89,7 +81,7 @@ impl<'a> TableFiles<'a> {
             table_files: self,
             component,
             file: (!self.is_deferred).then(|| self.create_file(component)).transpose()?,
-            frames: FrameWriter::new(seed, compression).in_format(self.format),
+            frames: FrameWriter::new(seed, compression),
             buffer: seed.file_header(self.format).to_vec(),
             written_bytes: 0,
             synced_bytes: 0,
@@ -189,9 +181,14 @@ impl<'a> SstableWriter<'a> {
         options: WriteOptions,
     ) -> Result<Self, SstableError> {
         assert!((BLOCK_BYTES_MIN..=BLOCK_BYTES_MAX).contains(&options.block_bytes));
-        assert!((FORMAT_BEFORE_FINALIZE..=FORMAT_VERSION).contains(&options.format));
-        let is_deferred = options.may_be_one_file && options.format > FORMAT_BEFORE_FINALIZE;
-        let table_files = TableFiles { disk, prefix, file, generation, format: options.format, is_deferred };
+        let table_files = TableFiles {
+            disk,
+            prefix,
+            file,
+            generation,
+            format: FORMAT_VERSION,
+            is_deferred: options.may_be_one_file && disk.joins_small_files(),
+        };
         Ok(SstableWriter {
             table_files,
             options,
@@ -340,9 +337,7 @@ impl<'a> SstableWriter<'a> {
     }
 
     fn is_dense(&self) -> bool {
-        self.options.format > FORMAT_BEFORE_FINALIZE
-            && self.options.compression != Compression::None
-            && !self.has_large_entry
+        self.options.compression != Compression::None && !self.has_large_entry
     }
 
     fn is_full_with(&self, need_bytes: usize) -> bool {
@@ -430,8 +425,6 @@ impl<'a> SstableWriter<'a> {
         let (table_files, (index, summary)) = (self.table_files, self.index.finish()?);
         let is_small = [&self.data, &index, &self.filter].iter().all(|component| component.file.is_none());
         let mut files = if is_small { Finished::Parts(Vec::new()) } else { Finished::Files(Vec::new()) };
-        self.tally.contents.slots.take_if(|_| self.options.format == FORMAT_BEFORE_FINALIZE);
-        self.tally.contents.ceiling.take_if(|_| self.options.format == FORMAT_BEFORE_FINALIZE);
         let statistics = Statistics {
             table: self.options.table,
             partitions: self.tally.partitions,

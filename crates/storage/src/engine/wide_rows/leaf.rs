@@ -83,7 +83,7 @@ impl leaves::Leaf for Leaf {
     }
 
     /// The spare room stays on the side of the write, so rows that come in either order leave full buffers behind.
-    fn split(&mut self, Cursor { end, is_in_last_leaf }: Cursor) -> Vec<(Arc<[u8]>, Leaf)> {
+    fn split(&mut self, Cursor { end, is_in_last_leaf }: Cursor) -> leaves::Lower<Leaf> {
         let count = self.count();
         let lower = if is_in_last_leaf && end == count {
             self.take(0..count)
@@ -94,8 +94,8 @@ impl leaves::Leaf for Leaf {
             mem::replace(self, upper)
         };
         // A zero byte after a key makes the least key above it.
-        let bound = [lower.clustering(lower.count() - 1), &[0]].concat();
-        vec![(bound.into(), lower)]
+        let bound = lower.clustering(lower.count() - 1).iter().copied().chain([0]).collect();
+        [(bound, lower)].into()
     }
 }
 

@@ -74,10 +74,7 @@ impl Node {
         let (lock, _, engine, _) = opened.into_parts();
         let machine = |shard| {
             let merges = MergeConfig { level_bytes: 1 << 20, piece_bytes: 2 << 10, extra_bytes: 1 << 30 };
-            let mut machine = ShardMachine::new(shard, "storage/shard".into(), 1 << 24, merges);
-            machine.use_newest_format();
-            machine.append_to_manifest();
-            machine
+            ShardMachine::new(shard, "storage/shard".into(), 1 << 24, merges)
         };
         Node {
             id,

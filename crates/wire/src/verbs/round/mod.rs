@@ -1,4 +1,4 @@
-//! The messages of seal rounds that cover some ranges, from cluster format 6 on (`docs/mechanism/seal.md`).
+//! The messages of seal rounds that cover some ranges (`docs/mechanism/seal.md`).
 
 mod scope;
 #[cfg(test)]

@@ -36,8 +36,8 @@ fn fifteen_columns(rows: u64) -> Model {
     (0..rows).map(|number| (key_of(number), Partition::of_row(ClusteringKey::default(), row(number)))).collect()
 }
 
-pub(super) fn bytes_on_disk(model: &Model, format: u16) -> u64 {
-    let (disk, _, sstable) = table_of(WriteOptions { format, ..options(BLOCK_BYTES_DEFAULT, Compression::Lz4) }, model);
+pub(super) fn bytes_on_disk(model: &Model) -> u64 {
+    let (disk, _, sstable) = table_of(options(BLOCK_BYTES_DEFAULT, Compression::Lz4), model);
     let found: Model = sstable.scan(Bound::Unbounded, ScanLimits::all()).map(Result::unwrap).collect();
     assert_eq!(found, *model);
     assert_eq!(sstable.verify(&disk, ""), Ok(()));
@@ -48,9 +48,8 @@ pub(super) fn bytes_on_disk(model: &Model, format: u16) -> u64 {
 fn a_row_takes_few_bytes_beside_its_values() {
     const ROWS: u64 = 4_000;
     for (model, value_bytes, other_bytes_max) in [(series(ROWS), 8, 8), (fifteen_columns(ROWS), 90, 30)] {
-        let [before, dense] = [FORMAT_BEFORE_FINALIZE, FORMAT_DENSE].map(|format| bytes_on_disk(&model, format) / ROWS);
-        println!("{value_bytes} B of values: {before} B in format 2, {dense} B in format 3");
-        assert!(dense <= value_bytes + other_bytes_max, "{dense} B a row, {before} B before");
+        let dense = bytes_on_disk(&model) / ROWS;
+        assert!(dense <= value_bytes + other_bytes_max, "{dense} B a row");
     }
 }
 

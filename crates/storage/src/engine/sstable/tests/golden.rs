@@ -1,19 +1,14 @@
 //! Tables of each format version, as a release wrote them, must stay readable for ever.
-//!
-//! `KULA_BLESS=1 cargo test -p kula-storage golden` writes the last fixture anew: only ever for a new format version.
 
 use super::*;
 use crate::engine::{
     compaction::Merge,
     layout,
-    sstable::{Component, Rebuild, Rebuilt, ScanLimits, remove},
+    sstable::{Component, Rebuild, Rebuilt, ScanLimits},
 };
-use kula_disk::{Disk, OsDisk};
+use kula_disk::Disk;
 use kula_lattice::{Body, Context, Live, Lww, NewSibling, OpId, RangeFloors, Row};
-use std::{
-    ops::{Bound, ControlFlow},
-    path::Path,
-};
+use std::ops::{Bound, ControlFlow};
 
 /// A file of a fixture.
 macro_rules! fixture {
@@ -121,7 +116,7 @@ fn open_golden(model: &Model, meta: &[u8], files: &[(Component, &[u8])]) -> (Sim
 }
 
 #[test]
-fn golden_bytes_of_version_1_stay_readable_and_become_version_2_when_written_anew() {
+fn golden_bytes_of_version_1_stay_readable_and_become_the_newest_when_written_anew() {
     let model = golden_model(1);
     let (disk, sstable) = open_golden(&model, META_1, &FILES_1);
     assert_eq!(sstable.statistics().contents(), None);
@@ -137,7 +132,7 @@ fn golden_bytes_of_version_1_stay_readable_and_become_version_2_when_written_ane
 }
 
 #[test]
-fn a_merge_makes_version_2_of_version_1() {
+fn a_merge_makes_the_newest_version_of_version_1() {
     let (disk, directory) = (SimDisk::new(7), layout::shard_dir(0));
     disk.create_dir(&directory).unwrap();
     for (component, bytes) in FILES_1 {
@@ -179,27 +174,21 @@ fn golden_bytes_of_version_2_stay_readable() {
 
 #[test]
 fn golden_bytes_of_version_3_stay_readable() {
-    if std::env::var_os("KULA_BLESS").is_some() {
-        return bless(&golden_model(3));
-    }
     let (_, sstable) = open_golden(&golden_model(3), META_3, &FILES_3);
     assert_eq!(sstable.statistics().contents().unwrap().slots, Some(vec![kula_lattice::Slot::Head]));
 }
 
-fn bless(model: &Model) {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/sstable-v3");
-    let disk = OsDisk::open_or_create(&root).unwrap();
-    remove(&disk, "", FILE).unwrap();
-    let options = WriteOptions { format: FORMAT_DENSE, ..options(400, Compression::Zstd) };
-    let mut writer = SstableWriter::create(&disk, "", FILE, GENERATION, options).unwrap();
-    for (key, partition) in model {
-        writer.add(key, partition).unwrap();
+#[test]
+fn every_flipped_bit_of_an_older_version_is_found() {
+    for (version, meta, files) in [(1, META_1, &FILES_1[..]), (2, META_2, &FILES_2), (3, META_3, &FILES_3)] {
+        let (disk, sstable) = open_golden(&golden_model(version), meta, files);
+        for (name, length) in disk.files() {
+            for offset in 0..length {
+                disk.flip_bit(&name, offset, 3).unwrap();
+                let verified = Sstable::open(&disk, "", sstable.meta()).and_then(|it| it.verify(&disk, ""));
+                assert!(verified.is_err(), "version {version}: {name} at {offset}");
+                disk.flip_bit(&name, offset, 3).unwrap();
+            }
+        }
     }
-    let meta = writer.finish().unwrap();
-    let file = if disk.exists("meta").unwrap() {
-        disk.open("meta", kula_disk::Access::ReadWrite)
-    } else {
-        disk.create("meta")
-    };
-    file.unwrap().write_at(&meta.to_bytes(), 0).unwrap();
 }

@@ -11,10 +11,7 @@ mod rebuild;
 mod round_trip;
 mod wide;
 
-use super::{
-    Compression, FORMAT_BEFORE_FINALIZE, FORMAT_DENSE, FORMAT_VERSION, FileId, Sstable, SstableError, SstableMeta,
-    SstableWriter, WriteOptions,
-};
+use super::{Compression, FileId, Sstable, SstableError, SstableMeta, SstableWriter, WriteOptions};
 use kula_disk::SimDisk;
 use kula_lattice::{Cell, CellId, Partition};
 use kula_types::{Actor, ClusteringKey, ColumnId, DecoratedKey, Dot, Key, PartitionKey, TableId, Timestamp, Token};

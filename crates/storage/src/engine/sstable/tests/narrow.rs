@@ -18,12 +18,12 @@ fn text(seed: u64, length: usize, letters: usize) -> Vec<u8> {
 }
 
 #[test]
-fn texts_of_few_letters_take_less_disk_than_in_format_3() {
+fn texts_of_few_letters_take_less_than_a_byte_for_each() {
     let cases = [(1_000, 16, 60), (200, 16, 66), (64 << 10, 16, 60), (1_000, 10, 72), (1_000, 26, 72), (2_000, 64, 85)];
     let percents = cases.map(|(length, letters, percent_max)| {
         let row = |number| (key_of(number), one_row(b"", number, text(number, length, letters)));
         let model: Model = (0..150_000 / length as u64).map(row).collect();
-        (100 * bytes_on_disk(&model, FORMAT_VERSION) / bytes_on_disk(&model, FORMAT_DENSE), percent_max)
+        (100 * bytes_on_disk(&model) / (model.len() * length) as u64, percent_max)
     });
     println!("{percents:?}");
     assert!(percents.iter().all(|(percent, max)| percent <= max), "{percents:?}");

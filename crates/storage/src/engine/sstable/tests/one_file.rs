@@ -1,15 +1,13 @@
 //! Small tables, whose components share one file.
 
 use super::{FILE, GENERATION, Model, noise, one_row, options, small_model, table_of};
-use crate::engine::sstable::{
-    Component, Compression, FORMAT_DENSE, FORMAT_VERSION, FileId, Rebuild, Sstable, WriteOptions, unlisted,
-};
+use crate::engine::sstable::{Component, Compression, FileId, Rebuild, Sstable, WriteOptions, unlisted};
 use kula_disk::Disk;
 use kula_lattice::{Cell, CellId, Partition, Slice};
 use kula_types::{Actor, ClusteringKey, ColumnId, DecoratedKey, Dot, Horizon, Key, PartitionKey, Timestamp, Token};
 
 fn newest() -> WriteOptions {
-    WriteOptions { format: FORMAT_VERSION, may_be_one_file: true, ..options(400, Compression::None) }
+    WriteOptions { may_be_one_file: true, ..options(400, Compression::None) }
 }
 
 fn model_of(count: u64, bytes: usize) -> Model {
@@ -37,12 +35,21 @@ fn a_small_table_is_one_file_and_a_large_one_eight() {
 
 #[test]
 fn the_bytes_of_one_file_stay_as_they_are() {
-    let (disk, ..) = table_of(WriteOptions { format: FORMAT_DENSE, ..newest() }, &model_of(1, 4));
+    let (disk, ..) = table_of(newest(), &model_of(1, 4));
     let file = disk.open(&Component::Data.file_name("", FILE), kula_disk::Access::Read).unwrap();
     let mut bytes = vec![0; usize::try_from(file.len().unwrap()).unwrap()];
     file.read_exact_at(&mut bytes, 0).unwrap();
     let line = |line: &[u8]| line.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     insta::assert_snapshot!(bytes.chunks(48).map(line).collect::<Vec<_>>().join("\n"));
+}
+
+#[test]
+fn one_file_of_version_3_stays_readable() {
+    let (disk, bytes) = (kula_disk::SimDisk::new(1), include_bytes!("../../../../testdata/sstable-v3/one-file"));
+    disk.create(&Component::Data.file_name("", FILE)).unwrap().write_at(bytes, 0).unwrap();
+    let sstable = Sstable::open(&disk, "", &unlisted(&disk, "", FILE).unwrap().meta.unwrap()).unwrap();
+    assert_holds(&sstable, &model_of(1, 4));
+    sstable.verify(&disk, "").unwrap();
 }
 
 #[test]
@@ -90,10 +97,9 @@ fn a_table_is_below_a_horizon_exactly_if_all_its_keys_are() {
     let all = [put(5, 0), put(50, 2), put(1, 4), delete(Key::delete_at(at(9))), delete(Key::delete_in(at(1), 3))];
     for pair in all.iter().flat_map(|one| all.iter().map(move |other| [one, other])) {
         let model: Model = model_of(2, 1).into_keys().zip(pair.map(|(_, partition)| partition.clone())).collect();
-        let (new, old) = (table_of(newest(), &model).2, table_of(options(400, Compression::None), &model).2);
+        let new = table_of(newest(), &model).2;
         for horizon in (1..6).flat_map(|epoch| [4, 5, 9].map(|date| Horizon { epoch, date: at(date) })) {
             assert_eq!(new.is_below(horizon), pair.iter().all(|(key, _)| key.is_below(horizon)), "{horizon:?}");
-            assert!(!old.is_below(horizon));
         }
     }
 }

@@ -23,9 +23,8 @@ fn model() -> impl Strategy<Value = Model> {
 
 fn write_options() -> impl Strategy<Value = WriteOptions> {
     let block_bytes = select(vec![64, 200, 1000, BLOCK_BYTES_DEFAULT]);
-    let format = select(vec![FORMAT_BEFORE_FINALIZE, FORMAT_DENSE, FORMAT_VERSION]);
-    (block_bytes, select(vec![Compression::None, Compression::Lz4, Compression::Zstd]), format)
-        .prop_map(|(block_bytes, compression, format)| WriteOptions { format, ..options(block_bytes, compression) })
+    (block_bytes, select(vec![Compression::None, Compression::Lz4, Compression::Zstd]))
+        .prop_map(|(block_bytes, compression)| options(block_bytes, compression))
 }
 
 fn bound() -> impl Strategy<Value = Bound<DecoratedKey>> {

@@ -48,7 +48,8 @@ fn model() -> Model {
 #[test]
 fn slices_of_a_wide_partition_are_its_clips_and_read_few_blocks() {
     let model = model();
-    let (disk, _, sstable) = table_of(options(4096, Compression::Lz4), &model);
+    let (disk, _, sstable) =
+        table_of(options(4096 / super::super::limits::DENSE_BLOCK_FACTOR, Compression::Lz4), &model);
     assert!(sstable.statistics().blocks > 100);
     let all = &model[&key(0)];
     let bounds = [0, 1, 100, 5_000, 5_077, 9_999, 10_000, u32::MAX];
