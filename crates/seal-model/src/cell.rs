@@ -1,10 +1,11 @@
 //! The data of the key: the cell of `docs/mechanism/cell.md`, as four sets whose join is their union.
 
-use crate::seal::Epoch;
 use std::{fmt, ops};
 
-pub const WRITES_MAX: usize = 4;
-pub const ROUNDS_MAX: Epoch = 3;
+const WRITES_MAX: usize = 4;
+
+/// The number of a round, and so its horizon; 0 before the first. The model has no separate date τ: see `Stamp`.
+pub type Epoch = u8;
 
 /// A write's date and its dot in one: the epoch that its coordinator knew, then its place in the scenario.
 ///

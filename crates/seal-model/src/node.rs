@@ -1,6 +1,5 @@
-//! The four nodes, and what each of them keeps.
+//! The four nodes.
 
-use crate::{cell::Cell, seal::Seal};
 use std::fmt;
 
 /// At the start A, B and C own the key, and N owns nothing. A transfer exchanges C and N.
@@ -14,28 +13,6 @@ pub enum NodeId {
 
 pub const NODE_COUNT: usize = 4;
 pub const NODES: [NodeId; NODE_COUNT] = [NodeId::A, NodeId::B, NodeId::C, NodeId::N];
-
-/// Owners that acknowledge a write, answer a read, or heal a range: two of three.
-pub const QUORUM: u32 = 2;
-
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
-pub struct Node {
-    /// The seal in this node's copy of the schema.
-    pub seal: Seal,
-    /// All that storage holds of the key, including what is purged but not yet dropped by a merge.
-    pub stored: Cell,
-    /// While the range is incomplete: the owners that it has been pulled from.
-    pub healing: Option<NodeSet>,
-    /// Whether the node's schema may be older than what the members have promised to know. The node coordinates
-    /// nothing meanwhile.
-    pub awaits_schema: bool,
-}
-
-impl Node {
-    pub fn is_whole(&self) -> bool {
-        self.healing.is_none()
-    }
-}
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct NodeSet(u8);
@@ -55,10 +32,6 @@ impl NodeSet {
 
     pub fn count(self) -> u32 {
         self.0.count_ones()
-    }
-
-    pub fn has_quorum_of(self, owners: NodeSet) -> bool {
-        NodeSet(self.0 & owners.0).count() >= QUORUM
     }
 
     pub fn iter(self) -> impl Iterator<Item = NodeId> {

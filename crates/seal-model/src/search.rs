@@ -3,14 +3,7 @@
 //! Visited states are remembered by a 64-bit fingerprint, as in TLC (Yu, Manolios and Lamport, *Model Checking TLA+
 //! Specifications*). The chance that two of a million states share one is below 1 in 10 million.
 
-use crate::{
-    action::Action,
-    cell::{ROUNDS_MAX, WRITES_MAX},
-    invariants::Violation,
-    rule::Rule,
-    scenario::Scenario,
-    world::{Setup, World},
-};
+use crate::invariants::Violation;
 use std::{
     collections::{HashSet, VecDeque},
     fmt,
@@ -35,7 +28,7 @@ pub(crate) trait Model {
     fn canonical(world: Self::World) -> impl Hash;
 }
 
-pub enum Outcome<A = Action, W = World> {
+pub enum Outcome<A, W> {
     /// All reachable states keep the invariants.
     Safe {
         state_count: usize,
@@ -46,9 +39,9 @@ pub enum Outcome<A = Action, W = World> {
     TooLarge,
 }
 
-pub struct Counterexample<A = Action, W = World> {
+pub struct Counterexample<A, W> {
     pub violation: Violation,
-    /// The actions after the prelude, each with the world that it leaves.
+    /// The actions, each with the world that it leaves.
     pub trace: Vec<(A, W)>,
 }
 
@@ -59,9 +52,9 @@ struct Edge<A> {
     action: A,
 }
 
-/// Visits every state that `scenario` can reach under all rules but `removed_rules`.
-pub fn search(scenario: &Scenario, removed_rules: &[Rule]) -> Outcome {
-    explore(&set_up(scenario, removed_rules))
+/// The guard of an action: `require(..)?` ends an action that cannot happen.
+pub(crate) fn require(condition: bool) -> Option<()> {
+    condition.then_some(())
 }
 
 pub(crate) fn explore<M: Model>(model: &M) -> Outcome<M::Action, M::World> {
@@ -90,45 +83,6 @@ pub(crate) fn explore<M: Model>(model: &M) -> Outcome<M::Action, M::World> {
         }
     }
     Outcome::Safe { state_count: visited.len(), goal_count }
-}
-
-fn set_up<'a>(scenario: &'a Scenario, removed_rules: &'a [Rule]) -> Setup<'a> {
-    assert!(scenario.writes.len() <= WRITES_MAX && scenario.rounds <= ROUNDS_MAX, "the scenario has too many stamps");
-    let mut setup = Setup::new(scenario, removed_rules);
-    for &action in &scenario.prelude {
-        let Some(next) = setup.backup.after(&setup, action) else { panic!("the prelude cannot do {action:?}") };
-        setup.backup = next;
-    }
-    setup
-}
-
-impl Model for Setup<'_> {
-    type Action = Action;
-    type World = World;
-
-    fn start(&self) -> World {
-        self.backup
-    }
-
-    fn actions(&self) -> Vec<Action> {
-        self.scenario.actions()
-    }
-
-    fn after(&self, world: &World, action: Action) -> Option<World> {
-        world.after(self, action)
-    }
-
-    fn check(&self, world: &World) -> Result<(), Violation> {
-        world.check(self)
-    }
-
-    fn is_goal(&self, world: &World) -> bool {
-        world.purged != self.backup.purged
-    }
-
-    fn canonical(world: World) -> impl Hash {
-        world
-    }
 }
 
 fn trace_to_last<M: Model>(model: &M, edges: &[Edge<M::Action>]) -> Vec<(M::Action, M::World)> {

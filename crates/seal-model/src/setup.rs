@@ -1,15 +1,13 @@
 //! The facts of a search that no action changes. Each model gives its own scenario and rules.
 
-pub(crate) struct Setup<'a, Scenario, Rule, Start = ()> {
+pub(crate) struct Setup<'a, Scenario, Rule> {
     pub scenario: &'a Scenario,
     pub removed_rules: &'a [Rule],
-    /// The world after the scenario's prelude, in a model that has one.
-    pub backup: Start,
 }
 
-impl<'a, Scenario, Rule: PartialEq, Start: Default> Setup<'a, Scenario, Rule, Start> {
+impl<'a, Scenario, Rule: PartialEq> Setup<'a, Scenario, Rule> {
     pub fn new(scenario: &'a Scenario, removed_rules: &'a [Rule]) -> Self {
-        Setup { scenario, removed_rules, backup: Start::default() }
+        Setup { scenario, removed_rules }
     }
 
     pub fn obeys(&self, rule: Rule) -> bool {

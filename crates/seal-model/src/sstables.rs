@@ -5,8 +5,8 @@
 
 use crate::{
     invariants::{Violation, ensure},
+    search::require,
     search::{Model, Outcome, explore},
-    world::require,
 };
 use std::{fmt, hash::Hash};
 

@@ -4,7 +4,7 @@ use super::{
     Rule, Setup,
     world::{OWNERS, QUORUM, Slot, World},
 };
-use crate::world::require;
+use crate::search::require;
 
 impl World {
     pub(super) fn open(&mut self, setup: &Setup<'_>) -> Option<()> {

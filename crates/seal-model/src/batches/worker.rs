@@ -6,7 +6,7 @@ use super::{
     Rule, Setup,
     world::{OWNERS, QUORUM, Slot, World},
 };
-use crate::world::require;
+use crate::search::require;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Debug)]
 pub(super) enum Worker {

@@ -1,7 +1,7 @@
 //! The state of the model, the arrival of messages, and the invariants.
 
 use super::{Action, Setup, worker::Worker};
-use crate::{invariants::Violation, search::Model, world::require};
+use crate::{invariants::Violation, search::Model, search::require};
 use std::{fmt, hash::Hash};
 
 pub(super) const OWNERS: usize = 3;

@@ -6,7 +6,7 @@ use super::{
     scenario::Setup,
     world::World,
 };
-use crate::{invariants::Violation, seal::Epoch, search::Model};
+use crate::{cell::Epoch, invariants::Violation, search::Model};
 use std::hash::Hash;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -7,8 +7,8 @@ use super::{
     world::World,
 };
 use crate::{
+    cell::Epoch,
     invariants::{Violation, ensure},
-    seal::Epoch,
 };
 
 /// The facts that only the invariants read.

@@ -1,6 +1,6 @@
 //! A model of the purge in tables whose timestamps come from clients: one row of two columns on three replicas.
 //!
-//! A timestamp says which write wins, and only the epoch says how old a write is. The steps that the first model has checked
+//! A timestamp says which write wins, and only the epoch says how old a write is. The steps that the model of `ranges` has checked
 //! are atomic here: a write reaches its quorum at once, the drain and the fence are one action, and so is an exchange.
 
 mod action;

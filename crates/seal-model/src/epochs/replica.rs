@@ -6,7 +6,7 @@ use super::{
     scenario::{Rule, Setup},
     world::World,
 };
-use crate::world::require;
+use crate::search::require;
 use std::fmt;
 
 pub(super) const REPLICA_COUNT: usize = 3;

@@ -5,7 +5,7 @@ use super::{
     scenario::{Rule, Setup},
     world::World,
 };
-use crate::{seal::Epoch, world::require};
+use crate::{cell::Epoch, search::require};
 
 /// The bits of `Rounds::sealed_set` bound the rounds.
 pub(super) const ROUNDS_MAX: Epoch = 7;

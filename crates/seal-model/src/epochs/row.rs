@@ -4,7 +4,7 @@ use super::{
     scenario::{Column, Rule, Setup},
     world::World,
 };
-use crate::seal::Epoch;
+use crate::cell::Epoch;
 use std::{
     fmt,
     ops::{BitAnd, BitOr, Sub},

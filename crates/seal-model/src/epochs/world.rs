@@ -7,7 +7,7 @@ use super::{
     row::{ENTRIES_MAX, Entries, WRITES_MAX},
     scenario::{Change, Rule, Setup},
 };
-use crate::{seal::Epoch, world::require};
+use crate::{cell::Epoch, search::require};
 use std::fmt;
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]

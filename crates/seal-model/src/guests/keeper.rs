@@ -1,7 +1,7 @@
 //! The way of the write: to its keeper, perhaps to an heir, and to its owners.
 
 use super::{Rule, Setup, World};
-use crate::world::require;
+use crate::search::require;
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Hint {

@@ -1,7 +1,7 @@
 //! The words of the keepers, the fence, and the changes of settings that decide whether it waits for them.
 
 use super::{Rule, Setup, World};
-use crate::world::require;
+use crate::search::require;
 
 impl World {
     pub(super) fn open(&mut self, setup: &Setup<'_>) -> Option<()> {

@@ -4,7 +4,7 @@ use super::{
     Action, Rule, Scenario, Setup,
     keeper::{Keeper, Write},
 };
-use crate::{invariants::Violation, search::Model, world::require};
+use crate::{invariants::Violation, search::Model, search::require};
 use std::{fmt, hash::Hash};
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]

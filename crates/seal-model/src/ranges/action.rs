@@ -5,12 +5,12 @@ use super::{
     world::{Seal, World},
 };
 use crate::{
+    cell::Epoch,
     cell::{Cell, Stamp},
     invariants::Violation,
     node::{NODES, NodeId, NodeSet},
-    seal::Epoch,
     search::Model,
-    world::require,
+    search::require,
 };
 use std::hash::Hash;
 
@@ -18,6 +18,10 @@ use std::hash::Hash;
 #[derive(Clone, Copy, Debug)]
 pub enum Action {
     Write { write: u8, epoch: Epoch, to: NodeId },
+    StoreQueued,
+    LearnOpened,
+    BeginRequest,
+    EndRequest,
     Answer(NodeId),
     SendRepair(NodeId),
     DeliverState(NodeId),
@@ -78,6 +82,8 @@ impl Model for Setup<'_> {
             allow(scenario.may_resume, &[Action::ResumeRound(place)]);
         }
         allow(has_moves, &[Action::BeginMove, Action::FinishMove]);
+        allow(scenario.has_slow_storage, &[Action::StoreQueued]);
+        allow(scenario.has_drain, &[Action::LearnOpened, Action::BeginRequest, Action::EndRequest]);
         allow(scenario.may_abort, &[Action::AbortMove]);
         allow(scenario.may_give_up, &[Action::GiveUp]);
         allow(scenario.has_new_voter, &[Action::ProposeVoter, Action::ChangeVoters]);
@@ -96,6 +102,10 @@ impl Model for Setup<'_> {
                 return None;
             }
             Action::Write { write, epoch, to } => next.write(self, Stamp { epoch, write }, to)?,
+            Action::StoreQueued => next.store_queued(self)?,
+            Action::LearnOpened => next.coordinator.opened = self.scenario.horizons.min(fenced + 1),
+            Action::BeginRequest => next.begin_request(self)?,
+            Action::EndRequest => next.coordinator.request = None,
             Action::Answer(node) => next.answer(self, node)?,
             Action::SendRepair(node) => next.send_repair(self, node)?,
             Action::DeliverState(node) => next.deliver_state(self, node)?,

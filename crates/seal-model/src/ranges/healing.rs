@@ -7,7 +7,7 @@ use super::{
 use crate::{
     cell::Cell,
     node::{NodeId, NodeId::C, NodeSet},
-    world::require,
+    search::require,
 };
 
 impl World {
@@ -53,10 +53,12 @@ impl World {
     pub(super) fn pull(&mut self, setup: &Setup, source: NodeId) -> Option<()> {
         let (sources, ring) = (self[C].healing?.with(source), self[C].ring);
         require(ring.serves(C) && !self[C].is_restored && ring.sources().contains(source))?;
-        require(self.is_whole(source) && self.have_same_scope(C, source))?;
+        require(self.is_whole(source) && self[source].ring.since == ring.since)?;
+        require(setup.allows(Rule::PullUnderSameSeal, self[source].seal == self[C].seal))?;
         let (whole, sealed) = (self[source].stored, setup.by_token(Rule::HealByToken, self[C].seal.sealed));
-        self.store(setup, C, whole.join(self[C].stored.tombstones_for_stale(whole, sealed)));
-        self[C].healing = (!ring.meets_quorums(sources)).then_some(sources);
+        let tombstones = self[C].stored.tombstones_for_stale(whole, sealed);
+        self.store(setup, C, if setup.obeys(Rule::DeleteStaleValues) { whole.join(tombstones) } else { whole });
+        self[C].healing = (!setup.allows(Rule::PullFromQuorum, ring.meets_quorums(sources))).then_some(sources);
         Some(())
     }
 }

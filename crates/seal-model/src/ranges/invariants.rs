@@ -14,6 +14,8 @@ impl World {
             let is_read = self.ring.serves(node) && self.is_whole(node) && !self.ring.lost.contains(node);
             ensure(!is_read || self[node].stored.shown_despite(self.purged).is_empty(), Violation::Resurrected)?;
         }
+        let request = self.coordinator.request;
+        ensure(request.is_none_or(|request| request.epoch >= self.published.fenced), Violation::WriteRefused)?;
         self.check_copies()?;
         self.check_agreement()
     }

@@ -1,10 +1,11 @@
 //! A model of the seal by token (ADR 0056): one key in a range whose round involves only its owners.
 //!
-//! All coordinators are absent. Nobody drains their requests or hints, and their writes have any epoch that was ever
-//! opened. Nodes learn rings and seals when they will. A merge follows every change at once, so no tombstone that is
+//! Coordinators are absent, except in `drain`. Nobody drains their requests, hints or retries, which have any epoch that was
+//! ever opened. Nodes learn rings and seals when they will. A merge follows every change at once, so no tombstone that is
 //! left on disk hides a fault. The model of `horizons` checks how ranges share epochs and graces.
 
 mod action;
+mod drain;
 mod healing;
 mod invariants;
 mod requests;

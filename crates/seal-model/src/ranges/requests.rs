@@ -5,13 +5,13 @@
 use super::{
     scenario::{Change, Rule, Setup},
     transfer::Ring,
-    world::{World, Write},
+    world::{Seal, World, Write},
 };
 use crate::{
+    cell::Epoch,
     cell::{Cell, Stamp, Stamps},
     node::{NodeId, NodeSet},
-    seal::Epoch,
-    world::require,
+    search::require,
 };
 
 /// A quorum read that has its first answer.
@@ -36,20 +36,20 @@ pub(super) struct LateState {
 }
 
 impl World {
-    fn takes_writes(&self, node: NodeId) -> bool {
-        self[node].ring.serves(node) && !self[node].is_restored
+    fn takes_writes(&self, setup: &Setup, node: NodeId) -> bool {
+        self[node].ring.serves(node) && setup.allows(Rule::ConfirmSchema, !self[node].is_restored)
     }
 
     /// A write or its hint reaches a node, under whatever ring that node has. The first arrival fixes its epoch.
     pub(super) fn write(&mut self, setup: &Setup, stamp: Stamp, node: NodeId) -> Option<()> {
-        require(self.takes_writes(node) && stamp.epoch <= self.published.fenced)?;
+        require(self.takes_writes(setup, node) && stamp.epoch <= self.published.fenced)?;
         require(stamp.epoch >= setup.by_token(Rule::FenceByToken, self[node].seal.fenced))?;
         let place = usize::from(stamp.write);
         let write = self.writes[place].or_else(|| self.new_write(setup, stamp, node))?;
         require(write.epoch == stamp.epoch)?;
         self.writes[place] = Some(write);
-        self.store(setup, node, write.delta);
-        if self[node].ring.sets().iter().all(|set| set.contains(node)) && !self.ring.lost.contains(node) {
+        let is_stored = self.admit(setup, node, write.delta);
+        if is_stored && self[node].ring.sets().iter().all(|set| set.contains(node)) && !self.ring.lost.contains(node) {
             self.acknowledged = self.acknowledged | write.delta.shown();
         }
         Some(())
@@ -61,6 +61,11 @@ impl World {
             Change::Put => delta.puts = own,
             Change::Delete => delta.floors = own,
             Change::Sibling => delta.siblings = own,
+            Change::Remove => {
+                require(self.whole_owners().contains(node))?;
+                replaces = self[node].stored.siblings;
+                (delta.floors, delta.dead) = (self[node].stored.puts, replaces | own);
+            }
             Change::Replace => {
                 require(self.whole_owners().contains(node))?;
                 let epochs = 0..setup.by_token(Rule::WatermarkByToken, self.published.sealed);
@@ -102,8 +107,9 @@ impl World {
     pub(super) fn send_repair(&mut self, setup: &Setup, node: NodeId) -> Option<()> {
         let (ring, state) = (self[node].ring, self[node].stored);
         require(self.late_state.is_none() && ring.serves(node) && self.is_whole(node) && state != Cell::default())?;
-        let known = [self.published.fenced, self.published.sealed];
-        let version = known.into_iter().map(|epoch| setup.by_token(Rule::VersionByToken, epoch)).sum();
+        let [fenced, sealed] =
+            [self.published.fenced, self.published.sealed].map(|epoch| setup.by_token(Rule::VersionByToken, epoch));
+        let version = version_of(setup, Seal { fenced, sealed });
         self.late_state = Some(LateState { state, since: ring.since, version: Some(version) });
         Some(())
     }
@@ -111,9 +117,14 @@ impl World {
     pub(super) fn deliver_state(&mut self, setup: &Setup, node: NodeId) -> Option<()> {
         let (LateState { state, since, version }, seal) = (self.late_state?, self[node].seal);
         let rule = if version.is_some() { Rule::RepairUnderOneRing } else { Rule::PageUnderOneRing };
-        require(self.takes_writes(node) && setup.allows(rule, since == self[node].ring.since))?;
-        require(version.is_none_or(|known| known >= seal.fenced + seal.sealed) || !state.reaches_below(seal.fenced))?;
-        self.store(setup, node, state);
+        require(self.takes_writes(setup, node) && setup.allows(rule, since == self[node].ring.since))?;
+        require(version.is_none_or(|known| known >= version_of(setup, seal)) || !state.reaches_below(seal.fenced))?;
+        self.admit(setup, node, state);
         Some(())
     }
+}
+
+fn version_of(setup: &Setup, seal: Seal) -> u8 {
+    let counted = |rule: Rule, epoch: Epoch| if setup.obeys(rule) { epoch } else { 0 };
+    counted(Rule::VersionCountsFence, seal.fenced) + counted(Rule::VersionCountsSeal, seal.sealed)
 }

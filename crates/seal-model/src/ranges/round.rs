@@ -1,6 +1,7 @@
 //! A round among the owners of the range.
 //!
-//! An owner answers a step as soon as it may, as in the first model. A range that leaves a round's scope is a round that
+//! An owner answers a step as soon as it may, so an answer is no action of its own. This hides no behaviour, because all
+//! that follows from an answer can still be put off for any time. A range that leaves a round's scope is a round that
 //! goes no further, and so is a leader that dies. Leaders have no other state, so two rounds stand for two leaders.
 
 use super::{
@@ -10,9 +11,9 @@ use super::{
 };
 use crate::{
     cell::Cell,
+    cell::Epoch,
     node::{NODE_COUNT, NodeId, NodeSet},
-    seal::Epoch,
-    world::require,
+    search::require,
 };
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -40,9 +41,9 @@ impl World {
     /// The check under the ring that `leader` has, and the fence. The horizon is a new one, or one that was opened before.
     pub(super) fn begin_round(&mut self, setup: &Setup, leader: NodeId, horizon: Epoch) -> Option<()> {
         require(self.rounds_begun < setup.scenario.rounds && horizon <= self.published.fenced + 1)?;
-        require(horizon > self.published.sealed)?;
+        require(horizon > self.published.sealed && (!setup.scenario.has_drain || self.is_drained(setup, horizon)))?;
         let (mut ring, none) = (self[leader].ring, NodeSet::default());
-        if !setup.obeys(Rule::AwaitAllOwners) {
+        if !setup.obeys(Rule::AwaitAllOwners) || (!setup.obeys(Rule::HoldIncomplete) && !self.is_whole(NodeId::C)) {
             ring.owners = ring.owners.without(NodeId::C);
         }
         require(setup.allows(Rule::HoldMoving, ring.next.is_none()))?;
@@ -124,8 +125,16 @@ impl World {
                 && setup.allows(Rule::NoEarlierRound, self[owner].opened.max(self[owner].seal.fenced) <= round.horizon)
         };
         match round.step {
-            Step::Settle => self[owner].seal.fenced >= round.horizon && is_fit(),
-            Step::Compare => round.ring.owners.pairs().all(|[one, other]| round.compared[one as usize].contains(other)),
+            Step::Settle => {
+                setup.allows(Rule::AwaitFenced, self[owner].seal.fenced >= round.horizon)
+                    && setup.allows(Rule::Settle, !self.has_queued(owner))
+                    && is_fit()
+            }
+            Step::Compare => {
+                let missing =
+                    round.ring.owners.pairs().filter(|[one, other]| !round.compared[*one as usize].contains(*other));
+                missing.count() <= usize::from(!setup.obeys(Rule::CompareAllPairs))
+            }
             Step::Confirm => setup.allows(Rule::ConfirmAgain, is_fit()),
         }
     }
@@ -146,10 +155,12 @@ impl World {
         let mut round = self.rounds[place].filter(|round| round.step == Step::Compare)?;
         require([one, other].into_iter().all(|node| round.ring.owners.contains(node) && self.is_whole(node)))?;
         require(!round.compared[one as usize].contains(other) && self.have_same_scope(one, other))?;
+        let seal = self[one].seal;
+        let left_out = if setup.obeys(Rule::CompareAllUnsealed) { seal.sealed } else { seal.fenced };
         let hashed = |cell: Cell| {
             let Cell { puts, floors, .. } = cell;
             let below = Cell { puts: puts.below(round.horizon), floors: floors.below(round.horizon), ..cell };
-            if setup.obeys(Rule::HashLaterWrites) { cell } else { below }.unsealed(self[one].seal.sealed)
+            if setup.obeys(Rule::HashLaterWrites) { cell } else { below }.unsealed(left_out)
         };
         let snapshot = |node: NodeId| hashed(self[node].snapshot.unwrap_or(self[node].stored));
         if snapshot(one) != snapshot(other) && hashed(self[one].stored) != hashed(self[other].stored) {

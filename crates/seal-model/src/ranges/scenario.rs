@@ -1,9 +1,45 @@
 //! The events that a search allows, and the rules that it can remove.
 
-use crate::{node::NodeId, seal::Epoch};
+use crate::{cell::Epoch, node::NodeId};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Rule {
+    /// A coordinator dates its writes in the epoch of `opened`.
+    StampAboveOpened,
+    /// The fence waits until the coordinators within reach know `opened`.
+    AwaitOpened,
+    /// It then waits for the requests that began before.
+    DrainRequests,
+    /// An owner settles only once it knows the fence.
+    AwaitFenced,
+    /// It then waits until the writes that it took before are stored.
+    Settle,
+    /// Each pair of owners is compared. Without this, one pair may be missing.
+    CompareAllPairs,
+    /// A comparison leaves out only what is below `sealed`. Without this, it leaves out what is below `fenced`.
+    CompareAllUnsealed,
+    /// The version of a repair rises with `fenced`.
+    VersionCountsFence,
+    /// The version of a repair rises with `sealed`.
+    VersionCountsSeal,
+    /// A cell keeps its floor and its dead dots while it has a dot at or above the seal.
+    KeepCellWithLaterDots,
+    /// Only a merge that has all older data drops a tombstone.
+    MergeAllOlderData,
+    /// No merge drops a tombstone before all that the replica took earlier is stored.
+    FlushBeforeDrop,
+    /// A node whose disk went back takes no write until its schema is confirmed.
+    ConfirmSchema,
+    /// An incomplete range is pulled under the seal of its source.
+    PullUnderSameSeal,
+    /// A value below the seal that the source lacks gets a tombstone again.
+    DeleteStaleValues,
+    /// An incomplete range is pulled from enough owners to meet every quorum. Without this, one is enough.
+    PullFromQuorum,
+    /// An owner that is incomplete answers no step, and is in no comparison. Without this, the round goes on without it.
+    HoldIncomplete,
+    /// A node that may have a fence gets a range only while it has nothing of it.
+    EmptyBeforeTransfer,
     /// A range with an absent owner is held.
     AwaitAllOwners,
     /// An owner answers no step for a range that moves under its own ring.
@@ -72,6 +108,8 @@ pub enum Change {
     Sibling,
     /// A causal put that replaces what one owner shows, with a watermark for the sealed epochs.
     Replace,
+    /// A causal delete of what one owner shows. Its floor has the date of the plain value that it names.
+    Remove,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -111,6 +149,10 @@ pub struct Scenario {
     /// Whether one repair may be read at any time, and arrive at any later time.
     pub has_repair: bool,
     pub has_late_page: bool,
+    /// Whether a write or a repair that a replica has admitted can wait on its way to storage.
+    pub has_slow_storage: bool,
+    /// Whether one coordinator takes part in the rounds.
+    pub has_drain: bool,
     /// The transfers, in order.
     pub moves: Vec<Move>,
     pub may_abort: bool,

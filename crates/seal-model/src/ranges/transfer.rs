@@ -10,7 +10,7 @@ use super::{
 use crate::{
     cell::Cell,
     node::{NODES, NodeId, NodeSet},
-    world::require,
+    search::require,
 };
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
@@ -117,7 +117,7 @@ impl World {
                 self[to].opened = self[to].opened.max(self[source].opened);
             }
             let searched_under = if setup.obeys(Rule::LeftoversAfterSchema) { self[to].seal } else { before };
-            if searched_under.fenced > 0 {
+            if searched_under.fenced > 0 && setup.obeys(Rule::EmptyBeforeTransfer) {
                 self[to].stored = Cell::default();
             }
             self[to].ring = self.ring;

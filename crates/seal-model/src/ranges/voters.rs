@@ -6,9 +6,9 @@ use super::{
     world::{Node, World},
 };
 use crate::{
+    cell::Epoch,
     node::{NodeId, NodeSet},
-    seal::Epoch,
-    world::require,
+    search::require,
 };
 
 impl World {

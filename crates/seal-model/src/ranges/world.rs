@@ -1,19 +1,20 @@
 //! The state of the range on four nodes.
 
 use super::{
+    drain::Coordinator,
     requests::{LateState, Read},
     round::Round,
     scenario::{Rule, Setup},
     transfer::Ring,
 };
 use crate::{
+    cell::Epoch,
     cell::{Cell, Stamp, Stamps},
     node::{NODE_COUNT, NODES, NodeId, NodeSet},
-    seal::Epoch,
 };
 use std::{fmt, ops};
 
-/// The range's seal. Nothing is drained here, so a leader publishes `opened` and `fenced` in one action.
+/// The range's seal. The owners learn `opened` in the action that publishes `fenced`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub(super) struct Seal {
     pub fenced: Epoch,
@@ -64,6 +65,9 @@ pub struct World {
     pub(super) writes: [Option<Write>; 3],
     pub(super) read: Option<Read>,
     pub(super) late_state: Option<LateState>,
+    /// Data that a replica has admitted and its storage does not have yet.
+    pub(super) queued: Option<(NodeId, Cell)>,
+    pub(super) coordinator: Coordinator,
     pub(super) has_had_fault: bool,
     /// The latest round that C knew as opened at its fault.
     pub(super) spent: Epoch,
@@ -97,16 +101,41 @@ impl World {
 
     /// Joins data into a node's own, and drops what its seal lets go.
     pub(super) fn store(&mut self, setup: &Setup, node: NodeId, data: Cell) {
-        let stored = self[node].stored.join(data).compacted();
+        let joined = self[node].stored.join(data);
+        let stored = joined.compacted();
         let sealed = setup.by_token(Rule::PurgeByToken, self[node].seal.sealed);
-        let purged = if stored.has_later_dots(sealed) { Cell::default() } else { stored.tombstones_below(sealed) };
-        self[node].stored = stored.without_tombstones(purged);
+        let is_kept = setup.obeys(Rule::KeepCellWithLaterDots) && stored.has_later_dots(sealed);
+        let purged = if is_kept { Cell::default() } else { stored.tombstones_below(sealed) };
+        self[node].stored =
+            if setup.obeys(Rule::MergeAllOlderData) { stored } else { joined }.without_tombstones(purged);
         if self.ring.sources().contains(node) && self.is_whole(node) {
             self.purged = self.purged.join(purged);
         }
     }
 
+    /// With slow storage, the first data that a replica admits waits. Its sender gets no acknowledgement.
+    pub(super) fn admit(&mut self, setup: &Setup, node: NodeId, data: Cell) -> bool {
+        let waits = setup.scenario.has_slow_storage && self.queued.is_none();
+        if waits {
+            self.queued = Some((node, data));
+        } else {
+            self.store(setup, node, data);
+        }
+        !waits
+    }
+
+    pub(super) fn has_queued(&self, node: NodeId) -> bool {
+        self.queued.is_some_and(|(at, _)| at == node)
+    }
+
+    pub(super) fn store_queued(&mut self, setup: &Setup) -> Option<()> {
+        self.queued.take().map(|(node, data)| self.store(setup, node, data))
+    }
+
     pub(super) fn learn(&mut self, setup: &Setup, node: NodeId, seal: Seal) {
+        if setup.obeys(Rule::FlushBeforeDrop) && seal.sealed > self[node].seal.sealed && self.has_queued(node) {
+            self.store_queued(setup);
+        }
         self[node].seal = self[node].seal.join(seal);
         self.store(setup, node, Cell::default());
     }

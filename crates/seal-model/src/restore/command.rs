@@ -5,7 +5,7 @@ use super::{
     scenario::{Rule, Setup},
     world::World,
 };
-use crate::world::require;
+use crate::search::require;
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub(super) struct Command {

@@ -1,7 +1,7 @@
 //! A model of the restore of one table that already has a seal: one restored row and one deleted row on three replicas.
 //!
 //! The restored row has an old epoch, so it lies below every seal, where healing takes a missing value for a deleted one.
-//! The steps that the first model has checked are atomic here: opening and fencing are one action, and so is a comparison.
+//! The steps that the model of `ranges` has checked are atomic here: opening and fencing are one action, and so is a comparison.
 //! No replica is ever marked as down, because an absent one is simply one that takes no action for a while.
 
 mod action;

@@ -32,7 +32,7 @@ impl Seal {
         Some(self.sealed) > self.given_up
     }
 
-    /// Whether the deleted row's tombstone is below the seal. The second model checks the further round before a purge.
+    /// Whether the deleted row's tombstone is below the seal. The model of `epochs` checks the further round before a purge.
     pub fn covers_delete(self) -> bool {
         self.sealed > 0
     }

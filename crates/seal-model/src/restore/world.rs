@@ -6,7 +6,7 @@ use super::{
     round::Round,
     scenario::{Rule, Setup},
 };
-use crate::world::require;
+use crate::search::require;
 use std::fmt;
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]

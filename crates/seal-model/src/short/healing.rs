@@ -4,7 +4,7 @@ use super::{
     scenario::{Rule, Setup, Wrong},
     world::{DELETED, FAR, NEAR, Row, World},
 };
-use crate::world::require;
+use crate::search::require;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fault {

@@ -5,7 +5,7 @@ use super::{
     scenario::{Rule, Setup},
     world::{NODE_COUNT, Node, Role, World, join},
 };
-use crate::world::require;
+use crate::search::require;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Change {

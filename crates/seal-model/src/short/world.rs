@@ -4,7 +4,7 @@ use super::{
     healing::Healing,
     scenario::{Rule, SecondLoss, Setup, Wrong},
 };
-use crate::world::require;
+use crate::search::require;
 use std::fmt;
 
 /// Four owners and a new one.

@@ -112,7 +112,7 @@ without! {
 mod redundant {
     use super::*;
 
-    /// A write that is not late is fenced before either flush. The first model, which has delayed state, needs the later one.
+    /// A write that is not late is fenced before either flush. The model of `ranges`, which has delayed state, needs the later one.
     #[test]
     fn either_flush_is_enough() {
         assert_safe(search(&healing_of_backfill(), &[Rule::FlushAtConfirm]));

@@ -48,6 +48,26 @@ fn siblings() -> Scenario {
     of_two(Scenario { writes: vec![Change::Sibling, Change::Sibling, Change::Replace], ..two_leaders() })
 }
 
+fn drain() -> Scenario {
+    of_two(Scenario { has_drain: true, ..two_leaders() })
+}
+
+fn slow_storage() -> Scenario {
+    Scenario { has_slow_storage: true, has_repair: true, ..put_and_delete() }
+}
+
+fn siblings_are_removed() -> Scenario {
+    Scenario { writes: vec![Change::Sibling, Change::Replace, Change::Remove], write_epoch_max: 1, ..put_and_delete() }
+}
+
+fn plain_value_is_removed() -> Scenario {
+    Scenario { writes: vec![Change::Put, Change::Remove], ..two_leaders() }
+}
+
+fn siblings_meet_damage() -> Scenario {
+    Scenario { writes: vec![Change::Sibling, Change::Replace], faults: damage().faults, ..put_and_delete() }
+}
+
 fn resumed_after_restart() -> Scenario {
     Scenario { faults: vec![Fault::Unsynced], rounds: 2, may_resume: true, ..put_and_delete() }
 }
@@ -114,6 +134,10 @@ fn read_meets_move() -> Scenario {
     of_two(Scenario { moves: vec![THERE], has_read: true, ..delete() })
 }
 
+fn read_meets_damage() -> Scenario {
+    Scenario { has_read: true, faults: damage().faults, ..delete() }
+}
+
 fn repair_meets_damage() -> Scenario {
     Scenario { has_repair: true, faults: damage().faults, ..delete() }
 }
@@ -136,6 +160,11 @@ safe! {
     repair,
     snapshots,
     siblings,
+    drain,
+    slow_storage,
+    siblings_are_removed,
+    plain_value_is_removed,
+    siblings_meet_damage,
     resumed_after_restart,
     damage,
     restored_among_strangers,
@@ -151,6 +180,7 @@ safe! {
     more_copies,
     fewer_copies,
     read_meets_move,
+    read_meets_damage,
     repair_meets_move,
     damage_meets_move,
     healing_beside_former_owner,
@@ -182,6 +212,24 @@ fn combinations() {
 }
 
 without! {
+    stamp_above_opened: StampAboveOpened, drain() => WriteRefused;
+    await_opened: AwaitOpened, drain() => WriteRefused;
+    drain_requests: DrainRequests, drain() => WriteRefused;
+    await_fenced: AwaitFenced, put_and_delete() => Diverged;
+    settle: Settle, slow_storage() => Diverged;
+    compare_all_pairs: CompareAllPairs, put_and_delete() => Diverged;
+    compare_all_unsealed: CompareAllUnsealed, put_and_delete() => Diverged;
+    version_counts_fence: VersionCountsFence, repair_meets_damage() => Diverged;
+    version_counts_seal: VersionCountsSeal, repair() => Resurrected;
+    keep_cell_with_later_dots: KeepCellWithLaterDots, siblings_are_removed() => Resurrected;
+    merge_all_older_data: MergeAllOlderData, delete() => Resurrected;
+    flush_before_drop: FlushBeforeDrop, slow_storage() => Resurrected;
+    confirm_schema: ConfirmSchema, damage() => Lost;
+    pull_under_same_seal: PullUnderSameSeal, damage() => Resurrected;
+    delete_stale_values: DeleteStaleValues, damage() => Resurrected;
+    pull_from_quorum: PullFromQuorum, read_meets_damage() => Resurrected;
+    hold_incomplete: HoldIncomplete, damage() => Diverged;
+    empty_before_transfer: EmptyBeforeTransfer, there_and_back() => Resurrected;
     await_all_owners: AwaitAllOwners, delete() => Diverged;
     hold_moving: HoldMoving, there_and_back() => Resurrected;
     same_owners: SameOwners, there_and_back() => Diverged;
