@@ -24,11 +24,6 @@ impl Plan {
     }
 }
 
-/// Whether the cluster began in the last release's format.
-pub(crate) fn began_older(world: &World) -> bool {
-    world.machines.iter().any(|machine| machine.host.first_format < FORMAT_NEWEST)
-}
-
 /// The time of the first attempt to finalize, after the clients have begun.
 pub fn finalizes_at(seed: u64, lasts: Micros) -> Micros {
     Random::new(seed ^ 0x6669_6e61_6c69_7a65).next() % lasts.max(1)

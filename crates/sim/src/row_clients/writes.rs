@@ -54,6 +54,8 @@ struct OperationState {
     /// Number of writes to the key that were acknowledged when it began.
     after: usize,
     demands: Option<Demands>,
+    /// Whether its coordinator let values decide ties when it began.
+    had_ties_by_value: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -167,6 +169,7 @@ impl RowClients {
             owners: world.owners(machine, table.id, &key).len(),
             after: self.writes.acknowledged.get(&wanted.key()).map_or(0, Vec::len),
             demands: world.demands(machine, &key, consistency).filter(|_| !table.is_internal()),
+            had_ties_by_value: has_ties_by_value(world, machine),
             wanted,
         };
         self.writes.going.insert(number, going);
@@ -265,9 +268,14 @@ fn wrong_mutation(world: &World, going: &OperationState) -> Option<String> {
     let brings = |sent, has_ties_by_value| {
         model::brings(sent, &write.changes, model::Asked { given, of_batch, has_ttl, has_ties_by_value })
     };
-    let wrong =
-        sent.find(|sent| !(brings(sent, true) || (crate::upgrade::began_older(world) && brings(sent, false))))?;
+    // The coordinator may have learned of the finalized upgrade while the write was under way.
+    let forms = [going.had_ties_by_value, has_ties_by_value(world, going.request.machine)];
+    let wrong = sent.find(|sent| !forms.iter().any(|form| brings(sent, *form)))?;
     Some(format!("was sent with other changes than its client's: {:?} for {:?}", wrong.delta, write.changes))
+}
+
+fn has_ties_by_value(world: &World, machine: usize) -> bool {
+    world.machines[machine].process.as_ref().is_some_and(|process| process.ring.decides_ties_by_value())
 }
 
 fn mutations_of<'a>(world: &'a World, key: &KeyId, number: usize) -> impl Iterator<Item = &'a SentMutation> + use<'a> {
