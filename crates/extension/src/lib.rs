@@ -48,25 +48,14 @@ pub struct Node {
     pub keys: KeyValues,
     /// The operators' view of the node, and their commands.
     pub operator: Operator,
+    /// The node's own change feeds, so that the status lists an added actor's feed and a leave waits for it.
+    pub feeds: Feeds,
 }
 
 impl Node {
     /// The change feeds of the cluster's tables (`docs/develop/changes.md`).
     pub fn changes(&self) -> Feeds {
-        let parts = self.operator.parts();
-        let node = kula_feed::Node {
-            me: self.id,
-            clock: parts.clock.clone(),
-            disk: parts.disk.clone(),
-            registry: self.registry.clone(),
-            ring: self.ring.clone(),
-            schema: self.schema.clone(),
-            peers: self.peers.clone(),
-            storage: self.storage.clone(),
-            replicas: parts.replicas.clone(),
-            handoff: parts.handoff.clone(),
-        };
-        Feeds::new(node, self.keys.coordinators().clone())
+        self.feeds.clone()
     }
 }
 

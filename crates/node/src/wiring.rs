@@ -170,7 +170,7 @@ pub async fn assemble(
     kula_operator::watch_audit(&operator, access_log.clone());
     let services = Services { replication, operator, access, access_log };
     let cql_port = cql(&mut base, config, options.cql_connections, &cluster, &services).await?;
-    let routes = extensions(&mut base, &cluster, &services, &config.actors.off);
+    let routes = extensions(&mut base, &cluster, &services, feeds.clone(), &config.actors.off);
 
     let (clock, registry) = (base.clock.clone(), base.registry.clone());
     let (supervisor, threads) = base.into_tree(config.actors.coordinator.restart);
@@ -433,7 +433,13 @@ async fn cql(
 }
 
 /// Creates the added actors. Returns their routes.
-fn extensions(base: &mut Base, cluster: &Cluster, services: &Services, off: &[String]) -> Routes {
+fn extensions(
+    base: &mut Base,
+    cluster: &Cluster,
+    services: &Services,
+    feeds: kula_feed::Feeds,
+    off: &[String],
+) -> Routes {
     let node = Node {
         id: cluster.me,
         name: cluster.name.clone(),
@@ -449,6 +455,7 @@ fn extensions(base: &mut Base, cluster: &Cluster, services: &Services, off: &[St
         storage: services.replication.data.storage.clone(),
         keys: services.replication.keys.clone(),
         operator: services.operator.clone(),
+        feeds,
     };
     let (routes, added) = extensions::connect(&node, off);
     base.add([added]);
