@@ -186,11 +186,12 @@ impl Imported<'_> {
         else {
             return Ok(by_record);
         };
-        // A row may have more columns than its record, so only the file's values are compared now.
+        // A row may have more columns than its record, so only the values that the file sets or clears are compared now.
         let (mut input, mut cells, now) = (self.import.input()?, Ledger::new(), nodes.time_us()?);
         while let Some(record) = input.next(None)? {
-            let mut entries =
-                columns.unexpired(record, now).into_iter().flat_map(|it| columns.cell_hashes(&it.value, true));
+            let object = |it: Record| if self.import.is_partial() { it.value } else { columns.with_nulls(&it.value) };
+            let objects = columns.unexpired(record, now).into_iter().map(object);
+            let mut entries = objects.flat_map(|it| columns.cell_hashes(&it, true));
             entries
                 .try_for_each(|it| cells.add(it.0, it.1, 0))
                 .map_err(TransferError::file("write a temporary file"))?;

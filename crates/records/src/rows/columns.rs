@@ -180,6 +180,16 @@ impl Columns {
         self.all.iter().any(|column| column.kind == Kind::Static)
     }
 
+    /// A row's object with a null for each regular column that it lacks, as a record that replaces its row leaves them.
+    pub(crate) fn with_nulls(&self, json: &[u8]) -> Vec<u8> {
+        let mut names = Vec::new();
+        walk(std::str::from_utf8(json).unwrap_or_default(), |name, _| names.push(name)).ok();
+        let is_lacked = |column: &&Column| column.kind == Kind::Regular && !names.iter().any(|it| *it == column.name);
+        let null = |column: &Column| format!("{}:null,", serde_json::Value::from(&*column.name));
+        let nulls: String = self.all.iter().filter(is_lacked).map(null).collect();
+        [b"{", nulls.as_bytes(), json.get(1..).unwrap_or_default()].concat()
+    }
+
     /// The ledger's entries for the static values in a row's object. With `is_partial` there is also one for each other value,
     /// and one for the row itself. A null has the hash 0.
     pub(crate) fn cell_hashes(&self, json: &[u8], is_partial: bool) -> Vec<(u128, u128)> {
@@ -296,18 +306,30 @@ fn is_stored_as_null(ty: &Type, value: &[u8]) -> bool {
 mod tests {
     use super::*;
 
-    fn normal(json: &str) -> String {
+    fn columns() -> Columns {
         let column = |name: &str, ty, kind| Column { name: name.into(), ty, kind };
-        let columns = Columns::new(vec![
+        Columns::new(vec![
             column("customer", Type::TEXT, Kind::PartitionKey),
             column("order_id", Native::Int.into(), Kind::Clustering),
             column("owner", Type::TEXT, Kind::Static),
             column("Note", Type::TEXT, Kind::Regular),
             column("tags", Type::set(Type::TEXT).unwrap(), Kind::Regular),
-        ]);
+        ])
+    }
+
+    #[test]
+    fn a_replaced_row_is_verified_in_the_regular_columns_that_its_record_lacks() {
+        let entries = |json: &[u8]| std::collections::BTreeMap::from_iter(columns().cell_hashes(json, true));
+        let wanted = entries(&columns().with_nulls(br#"{"customer":"ann","order_id":7,"tags":["a"]}"#));
+        let differs = |row: &[u8]| wanted.iter().any(|(at, hash)| entries(row).get(at).unwrap_or(&0) != hash);
+        assert!(!differs(br#"{"customer":"ann","order_id":7,"owner":"bo","tags":["a"]}"#));
+        assert!(differs(br#"{"customer":"ann","order_id":7,"owner":"bo","Note":"old","tags":["a"]}"#));
+    }
+
+    fn normal(json: &str) -> String {
         let mut file = FieldReader::new(crate::Format::Jsonl, &crate::Source::standard_input());
         file.conventions.replaces = Some(true);
-        match columns.normal(&Record::new(3, Vec::new(), json.into(), JSON.into()), &mut file) {
+        match columns().normal(&Record::new(3, Vec::new(), json.into(), JSON.into()), &mut file) {
             Ok(record) => {
                 format!("{} {}", String::from_utf8(record.key).unwrap(), String::from_utf8(record.value).unwrap())
             }
