@@ -59,11 +59,11 @@ fn write(disk: &SimDisk, file: FileId, options: WriteOptions, entries: &[Entry])
 }
 
 fn options(compression: Compression) -> WriteOptions {
-    WriteOptions { block_bytes: 256, may_be_one_file: false, ..WriteOptions::new(TableId([1; 16]), compression) }
+    WriteOptions { block_bytes: 256, ..WriteOptions::new(TableId([1; 16]), compression) }
 }
 
 fn parts(compression: Compression) -> Parts {
-    let disk = SimDisk::new(1);
+    let disk = SimDisk::new(1).keeping_files_apart();
     let meta = write(&disk, FILE, options(compression), &entries());
     Parts::of(&disk, meta)
 }
@@ -112,7 +112,7 @@ fn is_one_whole(table: &Sstable, entries: &[Entry]) {
         .filter(|(_, partition)| !partition.is_empty())
         .collect();
     if !rewritten.is_empty() {
-        let (disk, file) = (SimDisk::new(1), FileId([1; 16]));
+        let (disk, file) = (SimDisk::new(1).keeping_files_apart(), FileId([1; 16]));
         let meta = write(&disk, file, options(Compression::Lz4), &rewritten);
         let again = Sstable::open(&disk, "", &meta).unwrap();
         assert_eq!(again.verify(&disk, ""), Ok(()));

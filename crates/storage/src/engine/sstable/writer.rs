@@ -38,14 +38,12 @@ pub struct WriteOptions {
     pub compression: Compression,
     /// The span of the commit log that the table makes superfluous, if it comes from a memtable.
     pub log: Option<LogSpan>,
-    /// Whether a small table becomes one file.
-    pub may_be_one_file: bool,
 }
 
 impl WriteOptions {
     pub fn new(table: TableId, compression: Compression) -> Self {
         let block_bytes = if compression == Compression::Zstd { BLOCK_BYTES_ZSTD } else { BLOCK_BYTES_DEFAULT };
-        WriteOptions { table, block_bytes, compression, log: None, may_be_one_file: true }
+        WriteOptions { table, block_bytes, compression, log: None }
     }
 }
 
@@ -187,7 +185,7 @@ impl<'a> SstableWriter<'a> {
             file,
             generation,
             format: FORMAT_VERSION,
-            is_deferred: options.may_be_one_file && disk.joins_small_files(),
+            is_deferred: disk.joins_small_files(),
         };
         Ok(SstableWriter {
             table_files,

@@ -140,7 +140,7 @@ fn a_file_or_block_of_another_table_or_an_older_generation_is_noticed() {
     let model = small_model();
     let (mine, meta, _) = table_of(options(200, Compression::Lz4), &model);
     for (file, generation) in [(FileId([0xa2; 16]), GENERATION), (FILE, GENERATION - 1)] {
-        let other = SimDisk::new(2);
+        let other = SimDisk::new(2).keeping_files_apart();
         let other_meta = write(&other, file, generation, options(200, Compression::Lz4), &model).unwrap();
         assert_eq!(other_meta.data_bytes, meta.data_bytes);
         for component in Component::FRAMED {
@@ -271,7 +271,7 @@ fn a_write_that_fails_anywhere_leaves_nothing_that_opens_and_can_be_removed() {
     {
         let mut failures = 0;
         for number in 0.. {
-            let disk = SimDisk::new(3);
+            let disk = SimDisk::new(3).keeping_files_apart();
             disk.inject(target, number, fault);
             match write(&disk, FILE, GENERATION, options(200, Compression::Lz4), &model) {
                 Ok(_) => break,
@@ -290,7 +290,7 @@ fn a_write_that_fails_anywhere_leaves_nothing_that_opens_and_can_be_removed() {
 #[test]
 fn what_was_synced_survives_a_power_loss_and_a_lost_write_is_noticed() {
     let model = small_model();
-    let disk = SimDisk::new(4);
+    let disk = SimDisk::new(4).keeping_files_apart();
     let meta = write(&disk, FILE, GENERATION, options(200, Compression::Lz4), &model).unwrap();
     assert!(matches!(
         check(&disk.crash(Survivors::None), &meta, &model)[..],
@@ -299,7 +299,7 @@ fn what_was_synced_survives_a_power_loss_and_a_lost_write_is_noticed() {
     disk.sync_dir("").unwrap();
     assert_eq!(check(&disk.crash(Survivors::None), &meta, &model), []);
     for number in 0..8 {
-        let disk = SimDisk::new(5);
+        let disk = SimDisk::new(5).keeping_files_apart();
         disk.inject(Target::Write, number, Fault::LostWrite);
         let meta = write(&disk, FILE, GENERATION, options(200, Compression::Lz4), &model).unwrap();
         disk.sync_dir("").unwrap();

@@ -99,7 +99,7 @@ fn golden_model(version: u8) -> Model {
 
 /// Opens a fixture and reads it in every way.
 fn open_golden(model: &Model, meta: &[u8], files: &[(Component, &[u8])]) -> (SimDisk, Sstable) {
-    let disk = SimDisk::new(6);
+    let disk = SimDisk::new(6).keeping_files_apart();
     for (component, bytes) in files {
         disk.create(&component.file_name("", FILE)).unwrap().write_at(bytes, 0).unwrap();
     }
@@ -133,7 +133,7 @@ fn golden_bytes_of_version_1_stay_readable_and_become_the_newest_when_written_an
 
 #[test]
 fn a_merge_makes_the_newest_version_of_version_1() {
-    let (disk, directory) = (SimDisk::new(7), layout::shard_dir(0));
+    let (disk, directory) = (SimDisk::new(7).keeping_files_apart(), layout::shard_dir(0));
     disk.create_dir(&directory).unwrap();
     for (component, bytes) in FILES_1 {
         disk.create(&component.file_name(&directory, FILE)).unwrap().write_at(bytes, 0).unwrap();

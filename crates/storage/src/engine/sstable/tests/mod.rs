@@ -23,7 +23,7 @@ const FILE: FileId = FileId([0xa1; 16]);
 const GENERATION: u64 = 7;
 
 fn options(block_bytes: usize, compression: Compression) -> WriteOptions {
-    WriteOptions { block_bytes, may_be_one_file: false, ..WriteOptions::new(TableId([5; 16]), compression) }
+    WriteOptions { block_bytes, ..WriteOptions::new(TableId([5; 16]), compression) }
 }
 
 fn write(
@@ -40,9 +40,12 @@ fn write(
     writer.finish()
 }
 
-/// A table of `model`, whose partitions are not empty, on a disk of its own.
+/// A table of `model`, whose partitions are not empty, on a disk of its own. Each component is a file.
 fn table_of(options: WriteOptions, model: &Model) -> (SimDisk, SstableMeta, Sstable) {
-    let disk = SimDisk::new(1);
+    table_on(SimDisk::new(1).keeping_files_apart(), options, model)
+}
+
+fn table_on(disk: SimDisk, options: WriteOptions, model: &Model) -> (SimDisk, SstableMeta, Sstable) {
     let meta = write(&disk, FILE, GENERATION, options, model).unwrap();
     let sstable = Sstable::open(&disk, "", &meta).unwrap();
     (disk, meta, sstable)

@@ -1,13 +1,13 @@
 //! Small tables, whose components share one file.
 
-use super::{FILE, GENERATION, Model, noise, one_row, options, small_model, table_of};
+use super::{FILE, GENERATION, Model, noise, one_row, options, small_model, table_on};
 use crate::engine::sstable::{Component, Compression, FileId, Rebuild, Sstable, WriteOptions, unlisted};
-use kula_disk::Disk;
+use kula_disk::{Disk, SimDisk};
 use kula_lattice::{Cell, CellId, Partition, Slice};
 use kula_types::{Actor, ClusteringKey, ColumnId, DecoratedKey, Dot, Horizon, Key, PartitionKey, Timestamp, Token};
 
 fn newest() -> WriteOptions {
-    WriteOptions { may_be_one_file: true, ..options(400, Compression::None) }
+    options(400, Compression::None)
 }
 
 fn model_of(count: u64, bytes: usize) -> Model {
@@ -24,7 +24,7 @@ fn assert_holds(sstable: &Sstable, model: &Model) {
 #[test]
 fn a_small_table_is_one_file_and_a_large_one_eight() {
     for (model, files) in [(small_model(), 1), (model_of(200, 1_000), 1), (model_of(300, 1_000), 8)] {
-        let (disk, meta, sstable) = table_of(newest(), &model);
+        let (disk, meta, sstable) = table_on(SimDisk::new(1), newest(), &model);
         assert_eq!(disk.files().len(), files);
         assert_holds(&sstable, &model);
         sstable.verify(&disk, "").unwrap();
@@ -35,7 +35,7 @@ fn a_small_table_is_one_file_and_a_large_one_eight() {
 
 #[test]
 fn the_bytes_of_one_file_stay_as_they_are() {
-    let (disk, ..) = table_of(newest(), &model_of(1, 4));
+    let (disk, ..) = table_on(SimDisk::new(1), newest(), &model_of(1, 4));
     let file = disk.open(&Component::Data.file_name("", FILE), kula_disk::Access::Read).unwrap();
     let mut bytes = vec![0; usize::try_from(file.len().unwrap()).unwrap()];
     file.read_exact_at(&mut bytes, 0).unwrap();
@@ -45,7 +45,7 @@ fn the_bytes_of_one_file_stay_as_they_are() {
 
 #[test]
 fn one_file_of_version_3_stays_readable() {
-    let (disk, bytes) = (kula_disk::SimDisk::new(1), include_bytes!("../../../../testdata/sstable-v3/one-file"));
+    let (disk, bytes) = (SimDisk::new(1), include_bytes!("../../../../testdata/sstable-v3/one-file"));
     disk.create(&Component::Data.file_name("", FILE)).unwrap().write_at(bytes, 0).unwrap();
     let sstable = Sstable::open(&disk, "", &unlisted(&disk, "", FILE).unwrap().meta.unwrap()).unwrap();
     assert_holds(&sstable, &model_of(1, 4));
@@ -55,7 +55,7 @@ fn one_file_of_version_3_stays_readable() {
 #[test]
 fn every_flipped_bit_is_found_and_only_one_in_a_data_block_loses_rows() {
     let model = model_of(12, 50);
-    let (disk, meta, _) = table_of(newest(), &model);
+    let (disk, meta, _) = table_on(SimDisk::new(1), newest(), &model);
     let (name, length) = disk.files().pop().unwrap();
     for offset in 0..length {
         disk.flip_bit(&name, offset, 3).unwrap();
@@ -75,7 +75,7 @@ fn every_flipped_bit_is_found_and_only_one_in_a_data_block_loses_rows() {
 
 #[test]
 fn a_file_that_is_cut_short_is_unfinished() {
-    let (disk, ..) = table_of(newest(), &small_model());
+    let (disk, ..) = table_on(SimDisk::new(1), newest(), &small_model());
     let (name, length) = disk.files().pop().unwrap();
     for length in [length - 1, length / 2, 10, 0] {
         disk.open(&name, kula_disk::Access::ReadWrite).unwrap().set_len(length).unwrap();
@@ -97,7 +97,7 @@ fn a_table_is_below_a_horizon_exactly_if_all_its_keys_are() {
     let all = [put(5, 0), put(50, 2), put(1, 4), delete(Key::delete_at(at(9))), delete(Key::delete_in(at(1), 3))];
     for pair in all.iter().flat_map(|one| all.iter().map(move |other| [one, other])) {
         let model: Model = model_of(2, 1).into_keys().zip(pair.map(|(_, partition)| partition.clone())).collect();
-        let new = table_of(newest(), &model).2;
+        let new = table_on(SimDisk::new(1), newest(), &model).2;
         for horizon in (1..6).flat_map(|epoch| [4, 5, 9].map(|date| Horizon { epoch, date: at(date) })) {
             assert_eq!(new.is_below(horizon), pair.iter().all(|(key, _)| key.is_below(horizon)), "{horizon:?}");
         }

@@ -130,7 +130,7 @@ fn bottom_is_not_written() {
 #[test]
 #[should_panic(expected = "ascending")]
 fn partitions_out_of_order_are_our_own_mistake() {
-    let disk = SimDisk::new(1);
+    let disk = SimDisk::new(1).keeping_files_apart();
     let mut writer = SstableWriter::create(&disk, "", FILE, GENERATION, options(200, Compression::None)).unwrap();
     for token in [2, 1] {
         writer.add(&DecoratedKey::new(Token(token), PartitionKey::copy_from(b"k")), &one_row(b"", 1, "v")).unwrap();
