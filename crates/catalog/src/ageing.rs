@@ -134,13 +134,20 @@ fn definitions_made_at_once_are_one_at_any_moment_of_an_era() {
 }
 
 #[test]
-fn later_runs_leave_nothing_in_the_schema() {
+fn a_full_schema_from_before_eras_shrinks_and_later_runs_leave_nothing() {
     let mut world = World::new(1, 0).forgetting_at(4);
-    let size = |world: &World| form::encode(world.schema()).unwrap().len();
+    let size = |world: &World| form::encode(&world.of(1)).unwrap().len();
+    // Eras begin only once all members are up.
+    world.cut_off = vec![node_id(3)];
     world.suite(10);
-    let before = size(&world);
+    assert_eq!(world.of(1).eras(), None);
+    let full = size(&world);
+    world.cut_off.clear();
+    world.run_for(Duration::from_secs(10));
+    let freed = size(&world);
+    assert!(freed < full / 5, "{freed} of {full}");
     world.suite(30);
-    assert!(size(&world) <= before + 2, "only the digits of the era grow");
+    assert!(size(&world) <= freed + 2, "only the digits of the era grow");
 }
 
 #[test]

@@ -79,7 +79,7 @@ fn held_for(cluster: &mut Cluster, intervals: u32) -> TokenSet {
 }
 
 /// The holders of a token, as the last member tells an operator.
-fn holders(cluster: &mut Cluster, tokens: &TokenSet) -> Vec<(kula_types::NodeId, Cause)> {
+pub fn holders(cluster: &mut Cluster, tokens: &TokenSet) -> Vec<(kula_types::NodeId, Cause)> {
     let about = Some((cluster.table, tokens.spans()[0].last));
     let holds = cluster.command(cluster.members.len() - 1, |reply| Event::GetHolds(GetHolds::new(about, reply)));
     holds.unwrap().held.iter().map(|held| (held.member, held.cause)).collect()

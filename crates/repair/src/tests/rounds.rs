@@ -227,6 +227,10 @@ fn an_unfinished_restore_holds_rounds_up() {
     cluster.is_restoring = true;
     cluster.run_for(WHILE);
     assert_eq!(seal(&cluster), Seal::default());
+    assert_eq!(
+        super::held::holders(&mut cluster, &kula_types::TokenSet::all())[0].1,
+        kula_wire::verbs::round::Cause::Restoring
+    );
     cluster.is_restoring = false;
     cluster.run_for(WHILE);
     assert!(seal(&cluster).sealed.is_some());
