@@ -35,7 +35,7 @@ pub struct OsDisk {
 /// Turns an errno into what the caller can do about it.
 fn failed<'a>(operation: Operation, name: &'a str) -> impl Fn(Errno) -> DiskError + 'a {
     move |errno| {
-        let (name, code) = (name.to_owned(), errno.raw_os_error());
+        let (name, code) = (if name.is_empty() { "." } else { name }.to_owned(), errno.raw_os_error());
         match errno {
             Errno::NOENT | Errno::NOTDIR => DiskError::NotFound { operation, name },
             Errno::EXIST => DiskError::Exists { operation, name },

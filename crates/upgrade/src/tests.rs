@@ -42,7 +42,7 @@ fn old_directories() -> Vec<(String, SimDisk)> {
     old
 }
 
-/// What a node finds at its start.
+/// The state that a node finds at its start.
 fn state(disk: &SimDisk) -> (Ring, Option<Bytes>, Schema, [bool; 2]) {
     let ring = kula_ring::load(disk).unwrap().unwrap();
     let vote = kula_ring::load_ballots(disk, ring.decree()).unwrap().vote.map(|vote| vote.ring.0);

@@ -5,7 +5,7 @@ use serde::{Serialize, de::DeserializeOwned};
 /// Oldest supported version of the protocol. Peers use the highest version that both support; `link::Hello` has the
 /// range.
 pub const PROTOCOL_MIN: u8 = 2;
-/// It has the messages of the version before, and tells a node of this release from one of the last.
+/// The newest version has the messages of the one before, and tells a node of this release from one of the last.
 pub const PROTOCOL_MAX: u8 = 3;
 
 /// The priority of a frame: each lane is a queue of a link.

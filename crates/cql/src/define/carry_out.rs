@@ -75,13 +75,8 @@ impl Plan {
                 Ok(None) => break Ok(self.unchanged()),
                 Err(failure) => break Err(failure),
             };
-            let answer = match operator.submit_with_warning(command, self.timeout).await {
-                Ok(warning) => {
-                    warnings.extend(warning);
-                    Ok(())
-                }
-                Err(error) => Err(error),
-            };
+            let answer =
+                operator.submit_with_warning(command, self.timeout).await.map(|warning| warnings.extend(warning));
             // The loser of a race may stand for another command now, such as an `ADD IF NOT EXISTS` of fewer columns.
             let after = operator.catalog();
             if !answer.as_ref().is_err_and(is_conflict) || after.schema == before || attempts.next().is_none() {
