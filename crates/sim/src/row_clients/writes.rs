@@ -54,8 +54,6 @@ struct OperationState {
     /// Number of writes to the key that were acknowledged when it began.
     after: usize,
     demands: Option<Demands>,
-    /// Whether its coordinator let values decide ties when it began.
-    had_ties_by_value: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -79,11 +77,18 @@ pub(super) struct Writes {
     acknowledged: BTreeMap<KeyId, Vec<Acknowledged>>,
     /// Drivers' requests, in the order of their answers.
     repeatable: Vec<(Request, Wanted)>,
+    /// For each operation, whether values decided ties at its coordinators. Its tries may lie on both sides of the finalizing.
+    ties_by_value: BTreeMap<usize, BTreeSet<bool>>,
     /// Operations that were answered "not applied".
     pub denied: BTreeSet<usize>,
 }
 
 impl Writes {
+    fn note_ties(&mut self, world: &World, Request { number, machine, .. }: Request) {
+        let known = world.machines[machine].process.as_ref().map(|process| process.ring.decides_ties_by_value());
+        self.ties_by_value.entry(number).or_default().extend(known);
+    }
+
     /// Owners have lost data, so nothing is certain of what was acknowledged.
     pub fn forget_acknowledged(&mut self) {
         self.acknowledged.clear();
@@ -169,10 +174,10 @@ impl RowClients {
             owners: world.owners(machine, table.id, &key).len(),
             after: self.writes.acknowledged.get(&wanted.key()).map_or(0, Vec::len),
             demands: world.demands(machine, &key, consistency).filter(|_| !table.is_internal()),
-            had_ties_by_value: has_ties_by_value(world, machine),
             wanted,
         };
         self.writes.going.insert(number, going);
+        self.writes.note_ties(world, request);
         let (reply, change) = (self.reply(number, CoordinatorAnswer::Write), Change::Rows(changes));
         request.hand_over(world, Some(&key.clone()), |submitted, deadline| {
             let mut write = KeyWrite::new(table, key, change, consistency, deadline, reply);
@@ -184,7 +189,8 @@ impl RowClients {
 
     pub(super) fn written(&mut self, world: &mut World, number: usize, answer: CoordinatorResult<WriteAnswer>) {
         let Some(going) = self.writes.going.remove(&number) else { return };
-        if let Some(why) = wrong_mutation(world, &going) {
+        self.writes.note_ties(world, going.request);
+        if let Some(why) = wrong_mutation(world, &going, &self.writes.ties_by_value[&number]) {
             return world.oracle.violated(format!("write {number} {why}"));
         }
         match answer {
@@ -261,21 +267,15 @@ fn is_epoch_overtaken(world: &World, OperationState { request, wanted, .. }: &Op
 }
 
 /// The mistake in the mutations that were sent for a write, if there is one.
-fn wrong_mutation(world: &World, going: &OperationState) -> Option<String> {
+fn wrong_mutation(world: &World, going: &OperationState, forms: &BTreeSet<bool>) -> Option<String> {
     let Wanted { write, ttl, of_batch, .. } = &going.wanted;
     let mut sent = mutations_of(world, &going.wanted.key(), going.request.number);
     let (given, of_batch, has_ttl) = (going.wanted.given(), of_batch.map(|it| it.date), ttl.is_some());
     let brings = |sent, has_ties_by_value| {
         model::brings(sent, &write.changes, model::Asked { given, of_batch, has_ttl, has_ties_by_value })
     };
-    // The coordinator may have learned of the finalized upgrade while the write was under way.
-    let forms = [going.had_ties_by_value, has_ties_by_value(world, going.request.machine)];
     let wrong = sent.find(|sent| !forms.iter().any(|form| brings(sent, *form)))?;
     Some(format!("was sent with other changes than its client's: {:?} for {:?}", wrong.delta, write.changes))
-}
-
-fn has_ties_by_value(world: &World, machine: usize) -> bool {
-    world.machines[machine].process.as_ref().is_some_and(|process| process.ring.decides_ties_by_value())
 }
 
 fn mutations_of<'a>(world: &'a World, key: &KeyId, number: usize) -> impl Iterator<Item = &'a SentMutation> + use<'a> {
