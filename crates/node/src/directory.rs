@@ -72,7 +72,7 @@ pub(crate) fn open_storage(
     world: &World,
 ) -> Result<OpenedStorage, StartError> {
     let World { disk, clock, .. } = world;
-    kula_upgrade::refuse_old(&**disk)?;
+    kula_upgrade::refuse_other_releases(&**disk)?;
     let loss = if options.accept_loss { Loss::Accept } else { Loss::Refuse };
     let was_whole = options.accept_loss && kula_repair::incomplete::load(&**disk).is_ok_and(|it| it.is_empty());
     if options.accept_loss {

@@ -8,7 +8,7 @@ mod ring;
 mod tests;
 
 use kula_catalog::CatalogError;
-use kula_disk::Disk;
+use kula_disk::{Disk, atomic::StateError};
 use kula_lattice::Join;
 use kula_ring::RingError;
 use kula_schema::Schema;
@@ -35,11 +35,11 @@ pub enum Outcome {
     Converted { from: u8 },
 }
 
-/// Refuses a directory that needs `convert`. A start calls this before it writes, so that the old release can still open the
-/// directory. A ring that cannot be read is left to the start, which may be told to give it up.
-pub fn refuse_old(disk: &dyn Disk) -> Result<(), RingError> {
+/// Refuses a directory that needs `convert` or a later release. A start calls this before it writes, so that its own release can still
+/// open the directory. A damaged ring is left to the start, which may be told to give it up.
+pub fn refuse_other_releases(disk: &dyn Disk) -> Result<(), RingError> {
     match kula_ring::load(disk) {
-        Err(error @ RingError::TooOld { .. }) => Err(error),
+        Err(error @ (RingError::TooOld { .. } | RingError::Unreadable(StateError::Newer { .. }))) => Err(error),
         Ok(_) | Err(_) => Ok(()),
     }
 }

@@ -32,7 +32,7 @@ fn fixtures() -> Vec<(String, Vec<SimDisk>)> {
 }
 
 fn is_old(disk: &SimDisk) -> bool {
-    refuse_old(disk).is_err()
+    refuse_other_releases(disk).is_err()
 }
 
 fn old_directories() -> Vec<(String, SimDisk)> {
@@ -115,4 +115,11 @@ fn a_directory_without_a_node_and_that_of_a_running_node_are_not_converted() {
     let (_, disk) = old_directories().remove(0);
     let _running = kula_storage::lock_directory(&disk).unwrap();
     assert!(matches!(convert(&disk), Err(UpgradeError::Storage(_))) && is_old(&disk));
+}
+
+#[test]
+fn a_directory_of_a_later_release_is_refused_before_a_start_can_accept_a_loss() {
+    let (disk, later) = (SimDisk::new(1), kula_disk::atomic::Format { magic: *b"KULARING", version: 200 });
+    kula_disk::atomic::write_atomic(&disk, "ring.state", later, b"{}").unwrap();
+    assert!(matches!(refuse_other_releases(&disk), Err(RingError::Unreadable(StateError::Newer { .. }))));
 }
