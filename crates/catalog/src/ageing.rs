@@ -137,13 +137,11 @@ fn definitions_made_at_once_are_one_at_any_moment_of_an_era() {
 fn a_full_schema_from_before_eras_shrinks_and_later_runs_leave_nothing() {
     let mut world = World::new(1, 0).forgetting_at(4);
     let size = |world: &World| form::encode(&world.of(1)).unwrap().len();
-    // Eras begin only once all members are up.
-    world.cut_off = vec![node_id(3)];
-    world.suite(10);
-    assert_eq!(world.of(1).eras(), None);
+    // Release 0.3.0 stored this after it had created and dropped a keyspace of three tables six times.
+    let old = Arc::new(form::decode(include_bytes!("../testdata/format_5_schema.json")).unwrap());
+    world.machines.values_mut().for_each(|machine| *machine = Machine::new(old.clone()).forgetting_at(4));
     let full = size(&world);
-    world.cut_off.clear();
-    world.run_for(Duration::from_secs(10));
+    world.run_for(Duration::from_secs(3));
     let freed = size(&world);
     assert!(freed < full / 5, "{freed} of {full}");
     world.suite(30);

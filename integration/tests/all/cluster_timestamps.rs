@@ -181,6 +181,7 @@ fn the_python_driver_gets_cassandras_results_from_a_sealed_table_of_an_old_relea
     (1..=3).for_each(|number| cluster.wait_ready(number));
     cluster.wait_linked();
     let cql = connect(&sandboxes, 1);
+    wait_for("the upgrade", HANG, || cluster.node(1).kula(&["upgrade", "finalize"]).status.success());
     assert!(cql.rows("DESCRIBE TABLE s.old").unwrap().concat().concat().contains("gc_grace_seconds = 864000"));
     cql.query("ALTER TABLE s.old WITH gc_grace_seconds = 3600").unwrap();
     create(&cql, "new", "");

@@ -165,9 +165,14 @@ fn a_wrong_key_changes_nothing_and_a_new_one_rewrites_only_the_key_files() {
         assert!(exit != Some(0) && said.contains(code) && !said.contains("abab"), "{setting}: {said}");
     }
     if let Some(earlier) = released("31a6729f") {
-        for arguments in [&[][..], &["--accept-loss"]] {
-            let (_, said) = refused(sandbox.command_of(&earlier, arguments));
-            assert!(said.contains("K0606"), "{said}");
+        let refuses = |arguments| assert!(refused(sandbox.command_of(&earlier, arguments)).1.contains("K0606"));
+        refuses(&[]);
+        assert!(contents(&sandbox.data()) == before);
+        // That release notes an accepted loss in files of their own, before it reads the directory's version.
+        refuses(&["--accept-loss"]);
+        for name in ["incomplete.state", "lost-votes.state", "ring.ballots"] {
+            let file = sandbox.data().join(name);
+            assert!(before.contains_key(&file) || !file.exists() || fs::remove_file(&file).is_ok());
         }
     }
     assert!(contents(&sandbox.data()) == before);
