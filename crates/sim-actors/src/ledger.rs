@@ -18,7 +18,7 @@ use kula_storage::{
     StorageError,
     engine::{CommitLog, CommitLogConfig, LogExtent, parse_record},
 };
-use kula_types::{ClusteringKey, DecoratedKey, Key, Timestamp};
+use kula_types::{ClusteringKey, DecoratedKey, Timestamp};
 use std::{collections::BTreeMap, rc::Rc, sync::Arc};
 
 pub struct Ledger {
@@ -144,7 +144,7 @@ fn is_a_clients(table: &Table, mutation: &Mutation) -> bool {
             dots.seen.contains(mutation.mid) || dots.live.iter().any(|(dot, _)| *dot == mutation.mid)
         }),
         _ => match cell.and_then(|cell| cell.lww.as_ref()) {
-            Some(written) => written.key == Key::of(written.key.ts(), mutation.mid),
+            Some(written) => written.key.dot() == Some(mutation.mid),
             // A delete is as good as any other with its timestamp: one that a repair brings does no harm here.
             None => mutation.delta.floor.is_some(),
         },
