@@ -1,10 +1,11 @@
-// The kernel's accounts of CPU time and wake-ups.
+// The kernel's accounts of CPU time, wake-ups, system calls and the bytes of devices.
 
 package main
 
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -37,7 +38,11 @@ func cpuOf(pids ...int) (sum time.Duration, err error) {
 }
 
 // The machine's time includes the kernel's own threads, which work for the servers too. Only its differences have a meaning.
-type usage struct{ servers, generator, machine time.Duration }
+type usage struct {
+	servers, generator, machine time.Duration
+	// Bytes that the servers had the device read and write.
+	read, written int64
+}
 
 func usageOf(pids []int) (used usage, err error) {
 	stat, err := os.ReadFile("/proc/stat")
@@ -51,6 +56,11 @@ func usageOf(pids []int) (used usage, err error) {
 	// The kernel measures idle time, but only samples busy time at its ticks, which miss the short bursts of a moderate load.
 	cores := time.Duration(strings.Count(string(stat), "\ncpu"))
 	used.machine = cores*time.Since(programStart) - (idle+wait+stolen)*tick
+	for _, pid := range pids {
+		file := fmt.Sprintf("/proc/%d/io", pid)
+		used.read += field(file, "read_bytes")
+		used.written += field(file, "write_bytes")
+	}
 	if used.generator, err = cpuOf(os.Getpid()); err == nil {
 		used.servers, err = cpuOf(pids...)
 	}
@@ -78,7 +88,7 @@ func wakeUpsOf(pids []int) wakeUps {
 	for _, pid := range pids {
 		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*", pid))
 		for _, thread := range threads {
-			all[thread] = statusField(thread, "voluntary_ctxt_switches")
+			all[thread] = field(thread+"/status", "voluntary_ctxt_switches")
 		}
 	}
 	return all
@@ -93,14 +103,36 @@ func (after wakeUps) since(before wakeUps) (sum int64) {
 
 func residentBytes(pids []int) (sum int64) {
 	for _, pid := range pids {
-		sum += statusField(fmt.Sprintf("/proc/%d", pid), "VmRSS") << 10
+		sum += field(fmt.Sprintf("/proc/%d/status", pid), "VmRSS") << 10
 	}
 	return sum
 }
 
-// statusField is 0 for a thread that has ended.
-func statusField(directory, name string) (value int64) {
-	status, _ := os.ReadFile(directory + "/status")
+// countCalls begins to count the system calls of these processes. The result ends that, and gives their number.
+func countCalls(pids []int) (func() (int64, error), error) {
+	list := strings.ReplaceAll(strings.Trim(fmt.Sprint(pids), "[]"), " ", ",")
+	// perf counts for as long as its command runs, and cat says by its echo that it does.
+	perf, printed := exec.Command("perf", "stat", "-x,", "-e", "raw_syscalls:sys_enter", "-p", list, "cat"), new(strings.Builder)
+	perf.Stderr = printed
+	input, _ := perf.StdinPipe()
+	output, _ := perf.StdoutPipe()
+	if err := perf.Start(); err != nil {
+		return nil, err
+	}
+	_, _ = input.Write([]byte{0})
+	_, _ = output.Read([]byte{0})
+	return func() (count int64, err error) {
+		_, _ = input.Close(), perf.Wait()
+		if _, err = fmt.Sscanf(printed.String(), "%d,", &count); err != nil {
+			err = fmt.Errorf("perf has counted nothing: %s", printed)
+		}
+		return count, err
+	}, nil
+}
+
+// field is 0 for a thread that has ended.
+func field(file, name string) (value int64) {
+	status, _ := os.ReadFile(file)
 	_, rest, _ := strings.Cut(string(status), "\n"+name+":")
 	_, _ = fmt.Sscan(rest, &value)
 	return value

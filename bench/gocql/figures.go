@@ -60,6 +60,13 @@ func summarise(samples []sample, wall, serverCPU time.Duration) figures {
 
 // measure runs one turn. A closed loop has at most count requests.
 func measure(o *options, count int64, send sender) (figures, error) {
+	calls := func() (int64, error) { return 0, nil }
+	if o.countsCalls {
+		var err error
+		if calls, err = countCalls(o.pids); err != nil {
+			return nil, err
+		}
+	}
 	wokenBefore := wakeUpsOf(o.pids)
 	before, err := usageOf(o.pids)
 	if err != nil {
@@ -79,6 +86,10 @@ func measure(o *options, count int64, send sender) (figures, error) {
 	if err != nil {
 		return nil, err
 	}
+	called, err := calls()
+	if err != nil {
+		return nil, err
+	}
 	after, err := settled(o.pids, o.settle)
 	if err != nil {
 		return nil, err
@@ -94,6 +105,11 @@ func measure(o *options, count int64, send sender) (figures, error) {
 		result["cores_percent"] = percentOfCores(during-before.servers, wall)
 		result["cpu_share_after"] = float64(after.servers-during) / float64(max(after.servers-before.servers, 1))
 		result["wake_ups"], result["node_resident_bytes"] = float64(woken)/operations, residentBytes(o.pids)
+		result["read_bytes"] = float64(after.read-before.read) / operations
+		result["written_bytes"] = float64(after.written-before.written) / operations
+	}
+	if o.countsCalls {
+		result["system_calls"] = float64(called) / operations
 	}
 	return result, nil
 }

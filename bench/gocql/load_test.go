@@ -125,3 +125,15 @@ func TestBadFlagsAreRefused(t *testing.T) {
 		t.Error("a load has a default target")
 	}
 }
+
+func TestNineOfTenSkewedReadsGoToAFiftiethOfTheRows(t *testing.T) {
+	o, hot := parsed(t, "get --shape skewed --keys 5000"), 0
+	for number := range int64(1000) {
+		if o.request(number).(read).values[0].(int64) < 100 {
+			hot++
+		}
+	}
+	if hot < 870 || hot > 935 {
+		t.Error(hot)
+	}
+}

@@ -13,14 +13,19 @@ import (
 // Values are slices of a text that is far longer than a block, so that no store compresses one value by another.
 const textBytes = 1 << 20
 
-var text = func() []byte {
+var (
+	text      = randomText('a', 16)
+	printable = string(randomText('!', 94))
+)
+
+func randomText(first, alphabet byte) []byte {
 	letters := make([]byte, 2*textBytes)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(letters)
 	for index, random := range letters {
-		letters[index] = 'a' + random%16
+		letters[index] = first + random%alphabet
 	}
 	return letters
-}()
+}
 
 // A draw has what a shape makes one request of.
 type draw struct {
@@ -30,6 +35,8 @@ type draw struct {
 }
 
 func (d draw) letters(count int) []byte { return text[d.IntN(textBytes):][:count] }
+
+func (d draw) characters(count int) string { return printable[d.IntN(textBytes):][:count] }
 
 func (d draw) word() string { return string(d.letters(12)) }
 

@@ -5,6 +5,7 @@ package main
 import (
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/gocql/gocql"
@@ -19,6 +20,12 @@ const (
 	inKeys        = 10
 	// Collections have a bound, or the faster store would get larger ones.
 	elementsMax = 8
+	// The shape profile has so many texts of 100 characters, and nine of ten reads of skewed go to this share of its rows.
+	profileTexts = 10
+	hotShare     = 50
+	// A chat is loaded by so many batches, which lie far apart in time and therefore in different SSTables.
+	chatBatches = 10
+	chatRead    = 50
 
 	blobColumns  = " (id bigint PRIMARY KEY, payload blob)"
 	eventColumns = " (source bigint, at bigint, kind text, origin text, amount double, PRIMARY KEY (source, at))"
@@ -28,6 +35,8 @@ type shape struct {
 	tables []string
 	// Without a load, the put writes each key.
 	load, put, get func(draw) request
+	// Whether the driver sends each request at once, also at full load.
+	sendsAtOnce bool
 }
 
 var people = []string{`people (id bigint PRIMARY KEY, name text, email text, street text, state text, age int, visits int,
@@ -40,6 +49,29 @@ var shapes = map[string]shape{
 		get: func(d draw) request {
 			return read{1, bind("SELECT payload FROM kula_load.objects WHERE id = ?", d.key)}
 		},
+	},
+	"profile": profiles(func(d draw) int64 { return d.key }),
+	"skewed": profiles(func(d draw) int64 {
+		if d.IntN(10) == 0 {
+			return d.key
+		}
+		return d.firstKey + d.Int64N(max(1, d.keys/hotShare))
+	}),
+	"chat": {
+		tables: []string{`messages (chat bigint, id bigint, author bigint, body text, PRIMARY KEY (chat, id))
+			WITH CLUSTERING ORDER BY (id DESC)`},
+		load: func(d draw) request {
+			rows := make([]statement, batchRows)
+			for row := range rows {
+				rows[row] = putMessage(d, d.key*batchRows+int64(row))
+			}
+			return batch{gocql.UnloggedBatch, rows}
+		},
+		put: func(d draw) request { return putMessage(d, time.Now().UnixMicro()) },
+		get: func(d draw) request {
+			return read{chatRead, bind("SELECT * FROM kula_load.messages WHERE chat = ? LIMIT "+strconv.Itoa(chatRead), d.chat())}
+		},
+		sendsAtOnce: true,
 	},
 	"row": {tables: people, put: putPerson, get: func(d draw) request {
 		return read{1, bind("SELECT * FROM kula_load.people WHERE id = ?", d.key)}
@@ -120,6 +152,37 @@ var shapes = map[string]shape{
 			return condition{bind("UPDATE kula_load.leases SET payload = ? WHERE id = ? IF EXISTS", d.letters(100), d.key)}
 		},
 	},
+}
+
+// profiles has rows of 1 kB that do not compress. Its put updates one column, and its get reads the row that keyOf chooses.
+func profiles(keyOf func(draw) int64) shape {
+	names := make([]string, profileTexts)
+	for index := range names {
+		names[index] = "text" + strconv.Itoa(index)
+	}
+	insert := "INSERT INTO kula_load.profiles (id, " + strings.Join(names, ", ") + ") VALUES (?" + strings.Repeat(", ?", len(names)) + ")"
+	return shape{
+		tables: []string{"profiles (id bigint PRIMARY KEY, " + strings.Join(names, " text, ") + " text)"},
+		load: func(d draw) request {
+			values := []any{d.key}
+			for range names {
+				values = append(values, d.characters(100))
+			}
+			return bind(insert, values...)
+		},
+		put: func(d draw) request {
+			return bind("UPDATE kula_load.profiles SET "+names[d.IntN(len(names))]+" = ? WHERE id = ?", d.characters(100), d.key)
+		},
+		get:         func(d draw) request { return read{1, bind("SELECT * FROM kula_load.profiles WHERE id = ?", keyOf(d))} },
+		sendsAtOnce: true,
+	}
+}
+
+func (d draw) chat() int64 { return d.key % max(1, d.keys/chatBatches) }
+
+func putMessage(d draw, id int64) statement {
+	const insert = "INSERT INTO kula_load.messages (chat, id, author, body) VALUES (?, ?, ?, ?)"
+	return bind(insert, d.chat(), id, d.Int64N(1e6), d.characters(20+d.IntN(200)))
 }
 
 func putBlob(table string, key int64, value []byte) statement {

@@ -8,6 +8,7 @@
 mod application;
 mod comparison;
 mod maintenance;
+mod on_disk;
 mod parts;
 mod process;
 mod side;
@@ -114,10 +115,13 @@ pub struct Peers {
     /// Sizes of the clusters of the part idle, 1 to 64
     #[arg(long, value_name = "N,..", value_delimiter = ',', default_value = "3,64", value_parser = value_parser!(u32).range(1..=64))]
     idle_nodes: Vec<u32>,
-    /// Limit of a node in the part memory
-    #[arg(long, value_name = "MIB", default_value_t = 2048, value_parser = value_parser!(u32).range(1..))]
-    memory_mebibytes: u32,
-    /// The cgroup in which the part memory creates its own [default: that of this process]
+    /// Limit of a node in the parts memory and ondisk [default: 2048 and 4096]
+    #[arg(long, value_name = "MIB", value_parser = value_parser!(u32).range(1..))]
+    memory_mebibytes: Option<u32>,
+    /// Count the servers' system calls in the part ondisk; needs perf, and the right to use its tracepoints
+    #[arg(long)]
+    system_calls: bool,
+    /// The cgroup in which those parts create their own [default: that of this process]
     #[arg(long, value_name = "DIR")]
     cgroup: Option<PathBuf>,
     /// A directory on the disk that is measured [default: target/tmp]

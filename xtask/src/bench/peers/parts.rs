@@ -12,6 +12,8 @@ use clap::ValueEnum;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Part {
+    /// Reads, updates and chats through gocql, on twice as much data as a cgroup allows memory
+    Ondisk,
     /// Puts and gets of 1 KiB through gocql, at full load and one at a time
     Driver,
     /// The same at one fixed rate for all sides
@@ -63,7 +65,8 @@ pub enum Part {
 }
 
 /// The parts that need `bench/gocql`.
-pub const THROUGH_GOCQL: [Part; 5] = [Part::Driver, Part::Moderate, Part::Statements, Part::Maintenance, Part::Stalls];
+pub const THROUGH_GOCQL: [Part; 6] =
+    [Part::Ondisk, Part::Driver, Part::Moderate, Part::Statements, Part::Maintenance, Part::Stalls];
 /// The parts that share the servers and the data of one table.
 const SHARING: [Part; 6] = [Part::Basic, Part::Zipf, Part::Connections, Part::Pipeline, Part::Open, Part::Scans];
 /// Each `--shape` with the names of its put and its get.
@@ -86,6 +89,9 @@ impl Run<'_> {
     /// Prints the tables of all wanted parts.
     pub fn tables(&self) -> anyhow::Result<()> {
         for &nodes in &self.flags.nodes {
+            if self.has(Part::Ondisk) {
+                self.on_disk(nodes);
+            }
             if self.has(Part::Driver) || self.has(Part::Moderate) || self.has(Part::Statements) {
                 self.application(nodes);
             }
@@ -151,6 +157,7 @@ impl Run<'_> {
             pipeline: 1,
             is_zipf: false,
             is_open: false,
+            rate: self.moderate_rate(),
             event: None,
             shape: None,
             is_gocql: false,
@@ -337,7 +344,7 @@ impl Run<'_> {
     fn cores(&self, nodes: u32) {
         let allowed = allowed_cpus();
         let Some(two) = allowed.get(..2) else { return println!("\nThe part cores is skipped: it needs two cores.") };
-        let on = |cpus: &[u32]| Limits { cpus: Some(commas(cpus)), mebibytes: None };
+        let on = |cpus: &[u32]| Limits { cpus: Some(commas(cpus)), ..Limits::default() };
         let pair = |kula: Contender| {
             let one = Contender { name: "one core", is_peer: true, limits: on(&two[..1]), ..kula.clone() };
             [Contender { name: "two cores", limits: on(two), ..kula }, one]
@@ -361,11 +368,11 @@ impl Run<'_> {
     }
 
     fn memory(&self) {
-        let mebibytes = self.flags.memory_mebibytes;
+        let mebibytes = self.flags.memory_mebibytes.unwrap_or(2_048);
         if let Err(error) = self.cgroup("probe", mebibytes) {
             return println!("\nThe part memory is skipped: {error:#}; see --cgroup.");
         }
-        let limits = Limits { cpus: None, mebibytes: Some(mebibytes) };
+        let limits = Limits { mebibytes: Some(mebibytes), ..Limits::default() };
         // Redis cannot hold more than its memory.
         let on_disk = self.contenders.iter().filter(|side| side.protocol != Protocol::Resp);
         let limited = on_disk.map(|side| Contender { limits: limits.clone(), ..side.clone() });

@@ -84,6 +84,8 @@ pub struct Work {
     pub is_zipf: bool,
     /// Open loop at half of [`Side::peak`], or at `--rate`.
     pub is_open: bool,
+    /// Requests a second of an open loop through gocql.
+    pub rate: u32,
     /// With an event the last node gets no connections, and its process is not counted.
     pub event: Option<Event>,
     /// `--shape` of the generator.
@@ -339,7 +341,7 @@ impl<'a> Side<'a> {
              --keys={keys} --value-bytes={value_bytes} --connections={connections} --pipeline={pipeline}"
         );
         let (program, words, rate) = if work.is_gocql {
-            (&self.run.gocql, Vec::new(), f64::from(self.run.moderate_rate()))
+            (&self.run.gocql, Vec::new(), f64::from(work.rate))
         } else {
             let rate = self.run.flags.rate.map_or(self.peak / 2.0, f64::from);
             (&self.run.generator, vec!["bench".into(), "load".into(), word(protocol)], rate)
@@ -348,6 +350,9 @@ impl<'a> Side<'a> {
         generator.args(words).arg(word(operation)).args(flags.split(' '));
         generator.args(work.is_zipf.then_some("--zipf")).args(work.shape.map(|shape| format!("--shape={shape}")));
         generator.args(work.is_open.then(|| format!("--rate={rate:.0}")));
+        generator.args(
+            (work.is_gocql && limits.mebibytes.is_some() && self.run.flags.system_calls).then_some("--system-calls"),
+        );
         generator
     }
 

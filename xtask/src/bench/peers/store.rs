@@ -69,12 +69,14 @@ pub struct Limits {
     /// Cores, as `0,1`; they hold for the generator too.
     pub cpus: Option<String>,
     pub mebibytes: Option<u32>,
+    /// Whether Kula's memtables and cache follow `mebibytes`.
+    pub has_default_sizes: bool,
 }
 
 impl Limits {
     /// With named cores Kula has a request thread for each, as Cassandra has.
     pub fn all_cores() -> Limits {
-        Limits { cpus: Some(super::commas(super::process::allowed_cpus())), mebibytes: None }
+        Limits { cpus: Some(super::commas(super::process::allowed_cpus())), ..Limits::default() }
     }
 }
 
@@ -141,7 +143,9 @@ impl Store {
                     words.push(format!("--set=node.threads={}", (cores() / (count + 1)).clamp(1, 64)));
                 }
                 // The defaults follow the machine, and results of two machines must stay comparable.
-                words.extend(["memtable_heap", "cache"].map(|key| format!("--set=storage.{key}=268435456")));
+                if !limits.has_default_sizes {
+                    words.extend(["memtable_heap", "cache"].map(|key| format!("--set=storage.{key}=268435456")));
+                }
                 words.extend(set.iter().map(|setting| format!("--set={setting}")));
                 words
             }

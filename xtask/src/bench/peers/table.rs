@@ -28,7 +28,11 @@ const MACHINE: Column = Column { title: "machine CPU/op", key: "machine_cpu_us",
 const CORES: Column = Column { title: "% of the cores", key: "cores_percent", show: short };
 const SECONDS: Column = Column { title: "seconds", key: "wall_s", show: short };
 const LONGEST: Column = Column { title: "longest", key: "max_us", show: span };
+const CALLS: Column = Column { title: "system calls/op", key: "system_calls", show: short };
+const BYTES_READ: Column = Column { title: "device bytes read/op", key: "read_bytes", show: short };
+const BYTES_WRITTEN: Column = Column { title: "device bytes written/op", key: "written_bytes", show: short };
 
+pub const ON_DISK: &[Column] = &[CPU, BYTES_READ, BYTES_WRITTEN, CALLS, WAKE_UPS, RATE, P50, P99, RESIDENT, MACHINE];
 pub const DRIVER: &[Column] = &[CPU, WAKE_UPS, RATE, P50, P99, P999, CORES, RESIDENT, GENERATOR, MACHINE];
 pub const TAIL: &[Column] = &[P50, P99, P999, LONGEST, SECONDS, CORES];
 pub const REQUESTS: &[Column] = &[RATE, P50, P99, P999, CPU, RESIDENT, WRITTEN, GENERATOR];
