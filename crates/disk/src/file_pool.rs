@@ -216,6 +216,10 @@ impl File for PooledFile {
         self.slot.descriptor().map_or(Ok(None), |file| file.read_cached_at(buffer, offset))
     }
 
+    fn read_later(&self, offset: u64, bytes: usize) -> Option<crate::LaterRead> {
+        self.slot.descriptor()?.read_later(offset, bytes)
+    }
+
     fn len(&self) -> Result<u64, DiskError> {
         self.pool.descriptor(&self.slot)?.len()
     }

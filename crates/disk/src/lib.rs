@@ -18,8 +18,10 @@ mod os;
 mod reserve;
 mod seam;
 pub mod sim;
+mod uring;
 
 pub use error::{DiskError, Operation};
 pub use os::OsDisk;
-pub use seam::{Access, Disk, DiskLock, File, Space};
+pub use seam::{Access, Disk, DiskLock, File, LaterRead, Space};
 pub use sim::{SimDisk, Survivors};
+pub use uring::has_io_uring;

@@ -37,3 +37,8 @@ pub(crate) const DIRECT_ALIGNMENT: usize = 4096;
 pub(crate) const DIRECT_WRITE_BYTES_MAX: usize = 1 << 20;
 
 const _: () = assert!(DIRECT_WRITE_BYTES_MAX.is_multiple_of(DIRECT_ALIGNMENT));
+
+/// Reads that one thread has in its io_uring. A queue of this depth saturates an NVMe disk.
+pub const URING_READS_MAX: u32 = 256;
+/// The pause after which reads that the kernel has not taken are submitted again.
+pub const URING_RETRY: std::time::Duration = std::time::Duration::from_millis(1);

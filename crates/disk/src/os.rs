@@ -174,6 +174,10 @@ impl Disk for OsDisk {
         self.pool.open(name)
     }
 
+    fn reads_later(&self) -> bool {
+        crate::has_io_uring()
+    }
+
     fn pooled_descriptors(&self) -> Option<usize> {
         Some(self.pool.descriptors_max())
     }
@@ -334,7 +338,7 @@ impl DiskLock for OsLock {}
 
 #[derive(Debug)]
 struct OsFile {
-    file: Descriptor,
+    file: Arc<Descriptor>,
     name: String,
     is_direct: bool,
     /// Set by `append_directly`.
@@ -343,7 +347,7 @@ struct OsFile {
 
 impl OsFile {
     fn new(file: OwnedFd, name: &str) -> OsFile {
-        OsFile { file: file.into(), name: name.to_owned(), is_direct: false, appender: None }
+        OsFile { file: Arc::new(file.into()), name: name.to_owned(), is_direct: false, appender: None }
     }
 
     fn write_all(&self, bytes: &[u8], offset: u64) -> Result<(), Errno> {
@@ -453,6 +457,18 @@ impl File for OsFile {
             Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL) => Ok(None),
             Err(errno) => Err(self.failed(Operation::Read)(errno)),
         }
+    }
+
+    fn read_later(&self, offset: u64, bytes: usize) -> Option<crate::LaterRead> {
+        let (completion, name) = (crate::uring::read(&self.file, offset, bytes)?, self.name.clone());
+        Some(Box::pin(async move {
+            match completion.await {
+                Ok(Ok(read)) => Ok(Some(read).filter(|read| read.len() == bytes)),
+                Ok(Err(Errno::IO)) => Err(failed(Operation::Read, &name)(Errno::IO)),
+                // Any other error may be that of the ring, and an ordinary read tells.
+                Ok(Err(_)) | Err(_) => Ok(None),
+            }
+        }))
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> Result<(), DiskError> {

@@ -8,7 +8,7 @@
 //! `File::begin_anew` comes in between, and a byte that was never written may read as noise.
 
 use crate::{DiskError, encrypted::KeyId};
-use std::{fmt, ops::Range};
+use std::{fmt, ops::Range, pin::Pin};
 
 /// The mode in which a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,11 +93,18 @@ pub trait Disk: Send + Sync + 'static {
     fn master_key_id(&self) -> Option<KeyId> {
         None
     }
+    /// Whether `File::read_later` usually succeeds.
+    fn reads_later(&self) -> bool {
+        false
+    }
     /// Restores a damaged copy of an encrypted file's header from the other. Returns whether one was damaged.
     fn mend_header(&self, _name: &str) -> Result<bool, DiskError> {
         Ok(false)
     }
 }
+
+/// A read that the device has been asked for. It gives all its bytes, or None if `File::read_at` must read them after all.
+pub type LaterRead = Pin<Box<dyn Future<Output = Result<Option<Vec<u8>>, DiskError>>>>;
 
 /// An open file. Calls from several threads may overlap, and are not atomic.
 pub trait File: Send + Sync + fmt::Debug {
@@ -107,6 +114,10 @@ pub trait File: Send + Sync + fmt::Debug {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> Result<usize, DiskError>;
     /// As `read_at`, but returns None if it would have to wait for the device. So does a file system that cannot tell.
     fn read_cached_at(&self, buffer: &mut [u8], offset: u64) -> Result<Option<usize>, DiskError>;
+    /// Asks the device for bytes without waiting, on a thread that runs actors. None if that cannot be done now.
+    fn read_later(&self, _offset: u64, _bytes: usize) -> Option<LaterRead> {
+        None
+    }
     /// As `read_at`; a file that ends too early is `DiskError::UnexpectedEnd`.
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> Result<(), DiskError> {
         let read_bytes = self.read_at(buffer, offset)?;

@@ -578,7 +578,10 @@ fn a_directory_belongs_to_one_cluster() {
 
 #[test]
 fn while_a_read_waits_for_the_device_the_shard_serves_what_is_in_memory() {
-    let disk = SimDisk::new(31);
+    [SimDisk::new(31), SimDisk::new(31).reading_on_threads()].into_iter().for_each(assert_serves_beside_a_hung_read);
+}
+
+fn assert_serves_beside_a_hung_read(disk: SimDisk) {
     let ended = run(&disk, &StorageConfig { shards: Some(1), ..tiny() }, |running| {
         let disk = disk.clone();
         async move {
@@ -592,6 +595,28 @@ fn while_a_read_waits_for_the_device_the_shard_serves_what_is_in_memory() {
             assert!(futures::poll!(&mut waits).is_pending());
             disk.hang_reads(false);
             assert!(!waits.await.unwrap().is_empty());
+        }
+    });
+    assert_eq!(ended, Ok(()));
+}
+
+#[test]
+fn reads_from_the_device_need_no_reader_and_one_that_fails_spares_the_others() {
+    let disk = SimDisk::new(32);
+    let ended = run(&disk, &StorageConfig { shards: Some(1), ..StorageConfig::default() }, |running| {
+        let disk = disk.clone();
+        async move {
+            for key in 0..4 {
+                running.apply_one(sibling_of(key, u64::from(key) + 1, 5_000), false).await.unwrap();
+            }
+            running.flush().await;
+            // This read brings the index into the cache.
+            running.read(partition_id(0, 0)).await.unwrap();
+            disk.inject(Target::Read, 0, Fault::Io);
+            let reads = futures::future::join_all((1..4).map(|key| running.read(partition_id(0, key)))).await;
+            assert_eq!(reads.iter().flatten().filter(|read| !read.is_empty()).count(), 2, "{reads:?}");
+            let taken = |path: &str| running.registry.actor(path).unwrap().taken();
+            assert_eq!(taken("storage/reader/0") + taken("storage/reader/1"), 0);
         }
     });
     assert_eq!(ended, Ok(()));

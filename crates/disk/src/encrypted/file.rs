@@ -121,6 +121,15 @@ impl File for EncryptedFile {
             .inspect(|read| key.apply(&mut buffer[..*read], offset)))
     }
 
+    fn read_later(&self, offset: u64, bytes: usize) -> Option<crate::LaterRead> {
+        let (key, stored) = (FileKey(self.key.get()?.0), self.below.read_later(stored_at(offset), bytes)?);
+        Some(Box::pin(async move {
+            let mut read = stored.await?;
+            read.iter_mut().for_each(|read| key.apply(read, offset));
+            Ok(read)
+        }))
+    }
+
     fn write_at(&self, bytes: &[u8], offset: u64) -> Result<(), DiskError> {
         self.write_with_blanks_at(bytes, offset, &[])
     }

@@ -127,6 +127,10 @@ impl Disk for EncryptedDisk {
         self.below.run_all(tasks);
     }
 
+    fn reads_later(&self) -> bool {
+        self.below.reads_later()
+    }
+
     fn joins_small_files(&self) -> bool {
         self.below.joins_small_files()
     }

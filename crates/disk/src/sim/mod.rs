@@ -43,6 +43,8 @@ pub struct SimDisk {
 struct Device {
     hangs: Mutex<bool>,
     answers: Condvar,
+    answers_later: tokio::sync::Notify,
+    needs_threads: std::sync::atomic::AtomicBool,
 }
 
 /// The unsynced changes that a power loss leaves behind.
@@ -92,6 +94,14 @@ impl SimDisk {
     pub fn hang_reads(&self, hangs: bool) {
         *self.hangs() = hangs;
         self.device.answers.notify_all();
+        self.device.answers_later.notify_waiters();
+    }
+
+    /// Turns `Disk::reads_later` off, as a sandbox without io_uring does.
+    #[must_use]
+    pub fn reading_on_threads(self) -> SimDisk {
+        self.device.needs_threads.store(true, std::sync::atomic::Ordering::Relaxed);
+        self
     }
 
     fn hangs(&self) -> MutexGuard<'_, bool> {
@@ -283,6 +293,10 @@ fn directory_entry(state: &State, name: &str, call: &Call<'_>) -> Result<(Inode,
 }
 
 impl Disk for SimDisk {
+    fn reads_later(&self) -> bool {
+        !self.device.needs_threads.load(std::sync::atomic::Ordering::Relaxed)
+    }
+
     fn joins_small_files(&self) -> bool {
         !self.state().keeps_files_apart
     }
@@ -502,6 +516,26 @@ impl File for SimFile {
             return Ok(None);
         }
         self.read_at(buffer, offset).map(Some)
+    }
+
+    /// Reads end after a number of turns that follows from their offset, so they overtake each other and other messages.
+    fn read_later(&self, offset: u64, bytes: usize) -> Option<crate::LaterRead> {
+        (!buggify(Site::ReadWaits)).then_some(())?;
+        let (disk, inode, name) = (self.disk.clone(), self.inode, self.name.clone());
+        Some(Box::pin(async move {
+            for _ in 0..mix(offset) % 8 {
+                tokio::task::yield_now().await;
+            }
+            loop {
+                let answers = disk.device.answers_later.notified();
+                if !*disk.hangs() {
+                    break;
+                }
+                answers.await;
+            }
+            let (mut buffer, (mut state, call)) = (vec![0; bytes], disk.enter(Operation::Read, &name)?);
+            Ok((state.read(inode, &mut buffer, offset, false, &call)? == bytes).then_some(buffer))
+        }))
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> Result<(), DiskError> {

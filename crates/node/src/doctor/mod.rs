@@ -174,7 +174,8 @@ fn limits(config: &Config, quiet: &Logger, report: &mut Report) {
         let what = format!("memtables and cache may take {needed_mib} MiB, and there are {memory_mib} MiB of memory");
         warn(codes::LIMIT_TOO_LOW, what, "lower them: --set storage.memtable_heap=BYTES --set storage.cache=BYTES");
     }
-    report.conclude(Check::Limits, format!("{files} open files, {memory_mib} MiB of memory"));
+    let way = if kula_disk::has_io_uring() { "io_uring" } else { "threads, because io_uring is not available" };
+    report.conclude(Check::Limits, format!("{files} open files, {memory_mib} MiB of memory, disk reads by {way}"));
 }
 
 fn certificate(config: &Config, host: &str, report: &mut Report) -> Option<NodeTls> {

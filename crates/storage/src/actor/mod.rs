@@ -7,6 +7,7 @@
 mod appends;
 mod change_log;
 mod commit_log;
+mod fetching;
 mod identity;
 mod losses;
 mod read_costs;

@@ -7,6 +7,7 @@ use super::{
     CommitLogActor, Losses, WorkerActor,
     appends::NewestAppend,
     commit_log::{Attach, ShardFlushed},
+    fetching::{self, ReadPanicked, ReadWaits},
     losses::NextReport,
     read_costs::{watch_range, watch_read},
     worker::{Free, JobEnded, ReadEnded, RunJob, RunRead},
@@ -44,6 +45,8 @@ pub struct ShardActor {
     actors: Actors,
     newest_append: NewestAppend,
     next_report: NextReport,
+    /// Each read that fetches its blocks holds a clone.
+    fetching: Arc<()>,
     /// Set when the node stops: replies that wait until all writes are answered.
     draining: Option<Vec<Reply<()>>>,
     /// Damage that was logged already.
@@ -190,6 +193,7 @@ impl ShardActor {
             actors,
             newest_append: NewestAppend::default(),
             next_report: NextReport::default(),
+            fetching: Arc::default(),
             draining: None,
             damage_said: BTreeSet::new(),
             metrics,
@@ -320,10 +324,11 @@ impl ShardActor {
         }
     }
 
-    /// Leaves the search out while all readers are busy with clients' reads.
+    /// Leaves the search out while clients' reads keep all readers busy, or as many are fetching their blocks.
     fn search_loss(&mut self, search: LossSearch, ctx: &KulaContext<Self>) {
         let is_free = |reader: &Reader| reader.unfinished.load(Ordering::Relaxed) < limits::LOSS_READS_BESIDE;
-        if !self.actors.readers.iter().any(is_free) {
+        let is_fetching = Arc::strong_count(&self.fetching) > limits::LOSS_READS_BESIDE * limits::READERS_PER_THREAD;
+        if is_fetching || !self.actors.readers.iter().any(is_free) {
             return self.actors.losses.publish(WritesChecked { findings: Vec::new(), unchecked: 1 });
         }
         let (read, judge) = search.split();
@@ -466,16 +471,36 @@ impl Handler<ShardReads> for ShardActor {
     type Result = ();
 
     fn handle(&mut self, ShardReads { reads, are_together }: ShardReads, ctx: &mut Self::Context) {
-        let (now, shared) = (self.clock.mono(), (are_together && reads.len() > 1).then(BlockTerms::shared));
+        let terms = if are_together && reads.len() > 1 { BlockTerms::shared() } else { BlockTerms::counted(None) };
+        let (now, terms) = (self.clock.mono(), terms.fetching(self.actors.disk.reads_later()));
         for read in reads {
             self.metrics.read();
             let read = watch_read(&mut self.meters, self.machine.shard(), read, now);
-            match self.machine.read(read, shared.as_ref(), now) {
+            match self.machine.read(read, Some(&terms), now) {
                 Ok(None) => {}
+                Ok(Some(WaitingRead::Slice { read, reply })) if read.wants_block() => {
+                    actix::spawn(fetching::finish(read, reply, ctx.actor_ref().clone(), self.fetching.clone()));
+                }
                 Ok(Some(read)) => self.read_elsewhere(read, ctx),
                 Err(error) => self.say_damage(&error),
             }
         }
+    }
+}
+
+impl Handler<ReadWaits> for ShardActor {
+    type Result = ();
+
+    fn handle(&mut self, ReadWaits(read): ReadWaits, ctx: &mut Self::Context) {
+        self.read_elsewhere(read, ctx);
+    }
+}
+
+impl Handler<ReadPanicked> for ShardActor {
+    type Result = ();
+
+    fn handle(&mut self, _: ReadPanicked, ctx: &mut Self::Context) {
+        ctx.fence("a read has panicked");
     }
 }
 

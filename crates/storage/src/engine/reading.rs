@@ -6,7 +6,7 @@ use super::{
     read_snapshots::PendingSnapshot,
     scan::{PageBudget, Scan, ScanOptions},
     settings::ReadPurge,
-    sstable::{BlockTerms, Contents, Glance, ScanLimits, Sstable, SstableError},
+    sstable::{BlockTerms, Contents, Fetched, Glance, ScanLimits, Sstable, SstableError},
 };
 use crate::{RangePage, StorageError, limits};
 use kula_fault::{Mutant, planted};
@@ -64,6 +64,7 @@ pub struct PartRead {
 }
 
 /// A read that answers a `ReadRange`.
+#[allow(clippy::large_enum_variant, reason = "it is moved once, to a reader")]
 pub enum PageRead {
     Whole(RangeRead),
     Part(PartRead),
@@ -108,9 +109,39 @@ impl SliceRead {
     pub fn run(mut self) -> Result<SlicePage, StorageError> {
         join_sstables(&mut self.found, &self.sstables, &self.key, self.limit, true, &self.terms)
             .map_err(|error| StorageError::of_sstable(self.shard, self.table, error))?;
+        Ok(self.page())
+    }
+
+    /// Whether the read has stopped at a block that `fetch` can ask for. Any other read needs a thread that may wait.
+    pub fn wants_block(&self) -> bool {
+        self.terms.wants_block()
+    }
+
+    /// Asks the device for the wanted block; None if that cannot be done now.
+    pub fn fetch(&self) -> Option<kula_disk::LaterRead> {
+        self.terms.fetch(&self.sstables)
+    }
+
+    /// Goes on after `fetch`, as far as that is possible without waiting for the device.
+    pub fn resume(mut self, fetched: Fetched) -> Result<ReadStep, StorageError> {
+        let failed = |error| StorageError::of_sstable(self.shard, self.table, error);
+        self.terms.arrived(fetched).map_err(failed)?;
+        match join_sstables(&mut self.found, &self.sstables, &self.key, self.limit, false, &self.terms)
+            .map_err(failed)?
+        {
+            [] => Ok(ReadStep::Done(self.page())),
+            left => {
+                self.terms.keep_blocks_of(left);
+                self.sstables = left.to_vec();
+                Ok(ReadStep::Waits(self))
+            }
+        }
+    }
+
+    fn page(self) -> SlicePage {
         let page = finish_page(self.key.token, self.found, self.limit, self.purge, &self.terms);
         self.snapshot.into_iter().for_each(|snapshot| snapshot.keep_if_cut(&page.covers));
-        Ok(page)
+        page
     }
 }
 
@@ -217,7 +248,7 @@ pub(super) fn join_sstables<'a>(
     may_wait: bool,
     terms: &BlockTerms,
 ) -> Result<&'a [Arc<Sstable>], SstableError> {
-    let mut is_newest_next = true;
+    let mut is_newest_next = !sstables.last().is_some_and(|oldest| terms.has_stopped_at(oldest));
     while let Some((sstable, others)) = next_sstable(sstables, is_newest_next) {
         if sstable.may_contain(key) && !is_covered(&found.partition, sstable) && !is_superseded(found, sstable) {
             let rest = undeleted(found, sstable);

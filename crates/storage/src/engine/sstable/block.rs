@@ -253,6 +253,14 @@ impl<'a> Block<'a> {
     }
 }
 
+impl Segment<'_> {
+    /// A block that has only this segment.
+    pub fn alone(&self) -> Vec<u8> {
+        let own = &self.block[self.rows.end - self.bytes..self.rows.end];
+        [own, &self.token.to_ordered_bytes(), &0_u32.to_le_bytes(), &1_u32.to_le_bytes()].concat()
+    }
+}
+
 /// Position of a row in its block.
 #[derive(Clone, Debug)]
 pub(super) struct RowExtent<'a> {

@@ -12,7 +12,7 @@ use crate::engine::secondary::CandidateMemory;
 use bytes::Bytes;
 use kula_fault::{Site, buggify};
 use kula_resources::{Account, Memory};
-use kula_types::Map;
+use kula_types::{Map, Token};
 use std::collections::{BTreeSet, VecDeque, hash_map::Entry};
 use std::sync::{
     Arc, Mutex, MutexGuard, OnceLock, PoisonError,
@@ -56,6 +56,8 @@ pub struct BlockCache {
     directory_bytes: AtomicUsize,
     /// Bound for those bytes. Further filters are cached in pages, as blocks are.
     pinned_bytes_max: usize,
+    /// Bytes of the open tables' data on disk.
+    data_bytes: AtomicUsize,
     closed: Mutex<Closed>,
     /// The account of large blocks that reads are using. It is empty until the node's actors are made.
     reads: OnceLock<Account>,
@@ -72,6 +74,7 @@ pub(super) struct CacheShare {
     file: FileId,
     pinned_bytes: usize,
     directory_bytes: usize,
+    data_bytes: usize,
     /// Blocks that were added, some of them several times.
     added: AtomicUsize,
 }
@@ -120,6 +123,11 @@ fn key_of_outline(file: FileId, offset: u64) -> BlockKey {
     (file, Component::Statistics, offset)
 }
 
+/// The key of a partition. No block of `Summary.db` is ever cached, so its keys are free.
+fn key_of_partition(file: FileId, token: Token) -> BlockKey {
+    (file, Component::Summary, token.0.cast_unsigned())
+}
+
 impl BlockCache {
     /// `bytes_max` bounds the blocks with their overhead, and the memory of open tables.
     pub fn new(bytes_max: usize) -> Self {
@@ -132,6 +140,7 @@ impl BlockCache {
             pinned_bytes,
             directory_bytes: AtomicUsize::new(0),
             pinned_bytes_max: usize::MAX,
+            data_bytes: AtomicUsize::new(0),
             closed,
             reads,
             candidates,
@@ -198,7 +207,14 @@ impl BlockCache {
     /// Counts `pinned_bytes` of a table's memory as part of the cache.
     pub(super) fn share(self: &Arc<Self>, file: FileId, pinned_bytes: usize) -> CacheShare {
         self.pinned_bytes.fetch_add(pinned_bytes, Ordering::Relaxed);
-        CacheShare { cache: Arc::clone(self), file, pinned_bytes, directory_bytes: 0, added: AtomicUsize::new(0) }
+        CacheShare {
+            cache: Arc::clone(self),
+            file,
+            pinned_bytes,
+            directory_bytes: 0,
+            data_bytes: 0,
+            added: AtomicUsize::new(0),
+        }
     }
 
     pub(super) fn share_directory(self: &Arc<Self>, file: FileId, bytes: usize) -> CacheShare {
@@ -232,6 +248,21 @@ impl BlockCache {
         let block = block.clone();
         slots.hits += 1;
         Some(block)
+    }
+
+    /// Whether most blocks can never be in the cache, so that it serves better with single partitions.
+    pub(super) fn is_far_exceeded(&self) -> bool {
+        self.data_bytes.load(Ordering::Relaxed) / super::limits::PARTITIONS_CACHED_FROM > self.bytes_max
+    }
+
+    /// A block with only a partition of this token. Its absence is no miss, because the read then asks for the stored block.
+    pub(super) fn partition(&self, file: FileId, token: Token) -> Option<Bytes> {
+        let key = key_of_partition(file, token);
+        let slots = &mut *self.stripe(&key);
+        let Slot { content: Content::Block(block), used } = slots.blocks.get_mut(&key)? else { return None };
+        *used = true;
+        slots.hits += 1;
+        Some(block.clone())
     }
 
     /// The outline of the data block at an offset. Most blocks have none, so its absence is no miss.
@@ -274,6 +305,17 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl CacheShare {
+    /// Counts the table's bytes on disk.
+    pub fn of_data(mut self, bytes: u64) -> Self {
+        self.data_bytes = usize::try_from(bytes).unwrap_or(0);
+        self.cache.data_bytes.fetch_add(self.data_bytes, Ordering::Relaxed);
+        self
+    }
+
+    pub fn insert_partition(&self, token: Token, block: Bytes) {
+        self.insert(key_of_partition(self.file, token), block);
+    }
+
     pub fn insert(&self, key: BlockKey, block: Bytes) {
         self.added.fetch_add(1, Ordering::Relaxed);
         self.cache.insert(key, block);
@@ -288,6 +330,7 @@ impl CacheShare {
 
 impl Drop for CacheShare {
     fn drop(&mut self) {
+        self.cache.data_bytes.fetch_sub(self.data_bytes, Ordering::Relaxed);
         self.cache.directory_bytes.fetch_sub(self.directory_bytes, Ordering::Relaxed);
         self.cache.pinned_bytes.fetch_sub(self.pinned_bytes, Ordering::Relaxed);
         if let added @ 1.. = *self.added.get_mut() {

@@ -196,6 +196,11 @@ impl ComponentReader {
         }
     }
 
+    /// As `stored`, for a thread that goes on while the device works.
+    pub fn stored_later(&self, extent: Extent) -> Option<kula_disk::LaterRead> {
+        self.file.read_later(extent.offset, usize::try_from(extent.bytes).ok()?)
+    }
+
     /// Unpacks the result of `stored`.
     pub fn unpack(&self, extent: Extent, tokens: TokenSpan, stored: Bytes) -> Result<Bytes, SstableError> {
         self.open_run(extent.offset, stored).map_err(|why| self.damaged(extent.offset, tokens, why))

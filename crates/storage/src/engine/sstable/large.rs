@@ -23,7 +23,8 @@ pub struct BlockTerms {
     pub columns: Option<Columns>,
     /// The parts of the read's slice that it wants; None for all of it.
     pub slices: Option<Slices>,
-    is_counted: bool,
+    pub(super) is_counted: bool,
+    pub(super) fetches: super::fetch::Fetches,
     /// One grant for all blocks, so that a read which goes alone gets every part of its row.
     grant: OnceCell<SharedGrant>,
 }
@@ -33,7 +34,7 @@ type SharedGrant = Arc<Mutex<Option<Grant>>>;
 impl BlockTerms {
     /// The terms of a client's read, which fails if the account has no room.
     pub fn counted(columns: Option<Columns>) -> Self {
-        BlockTerms { columns, slices: None, is_counted: true, grant: OnceCell::new() }
+        BlockTerms { columns, is_counted: true, ..BlockTerms::default() }
     }
 
     /// The default terms, with large rows narrowed to these columns.

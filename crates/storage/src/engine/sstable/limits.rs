@@ -80,6 +80,15 @@ pub const ENTRY_BYTES_MAX: usize = 1 << 30;
 /// takes less than a millisecond, and each thread reads one at a time.
 pub const LARGE_BLOCK_BYTES: usize = 1 << 20;
 
+/// The largest block that a request thread asks the device for. It bounds the memory of the reads in one io_uring to 16 MiB.
+pub const FETCHED_BYTES_MAX: u64 = 64 << 10;
+/// Blocks that one read fetches from one SSTable. Its page begins again after each, so a longer one goes on without fetches.
+pub const FETCHES_PER_SSTABLE: usize = 3;
+/// Clients' reads cache single partitions once the SSTables have so many times the bytes of the cache.
+pub const PARTITIONS_CACHED_FROM: usize = 2;
+/// The largest block of which they do so. A larger one may have a large row, of which the cache keeps an outline.
+pub const PARTED_BLOCK_BYTES_MAX: usize = 16 << 10;
+
 const _: () = assert!(kula_types::limits::MUTATION_BYTES_MAX <= FRAME_PLAIN_BYTES_MAX);
 const _: () = assert!(BLOCK_BYTES_DEFAULT >= BLOCK_BYTES_MIN && BLOCK_BYTES_DEFAULT <= BLOCK_BYTES_MAX);
 const _: () = assert!(BLOCK_BYTES_ZSTD >= BLOCK_BYTES_MIN && BLOCK_BYTES_ZSTD <= BLOCK_BYTES_MAX);

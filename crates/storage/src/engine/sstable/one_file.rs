@@ -131,6 +131,11 @@ impl File for Part {
         self.file.read_cached_at(self.within(buffer, offset), self.start.saturating_add(offset))
     }
 
+    fn read_later(&self, offset: u64, bytes: usize) -> Option<kula_disk::LaterRead> {
+        (offset.checked_add(bytes as u64)? <= self.bytes).then_some(())?;
+        self.file.read_later(self.start.saturating_add(offset), bytes)
+    }
+
     fn len(&self) -> Result<u64, DiskError> {
         Ok(self.bytes)
     }

@@ -30,6 +30,8 @@ pub(super) struct Sought<'a> {
     pub key: &'a DecoratedKey,
     pub slice: &'a Slice,
     pub terms: &'a BlockTerms,
+    /// Whether the cache gets the partition in place of its block.
+    pub is_cached_alone: bool,
 }
 
 /// A writer ends a block before a large entry, unless that is the first row of a partition. So only the header and the last
@@ -79,7 +81,20 @@ impl Sstable {
         if let Some(small) = known.as_ref().and_then(|outline| outline.block_for(sought, cached.as_ref())) {
             return Ok(small);
         }
-        let block = cached.map_or_else(|| self.uncached_block(extent, tokens, may_wait, sought.terms), Ok)?;
+        let block = cached.map_or_else(
+            || {
+                self.uncached_block(
+                    extent,
+                    tokens,
+                    may_wait,
+                    (sought.terms, sought.is_cached_alone.then_some(sought.key)),
+                )
+            },
+            Ok,
+        )?;
+        if sought.is_cached_alone && block.len() <= super::limits::PARTED_BLOCK_BYTES_MAX {
+            return Ok(block);
+        }
         let is_new = known.is_none();
         let Some(outline) = known.or_else(|| Outline::of(&block, sought).map(Arc::new)) else { return Ok(block) };
         let small = outline.block_for(sought, Some(&block));

@@ -167,7 +167,7 @@ impl Sstable {
     pub fn with_cache(mut self, cache: &Arc<BlockCache>) -> Self {
         self.filter.take_if(|filter| self.paged_filter.is_some() && !cache.has_room_for_filter(filter.heap_bytes()));
         self.paged_filter.take_if(|_| self.filter.is_some());
-        self.cache = Some(Arc::new(cache.share(self.meta.file, self.heap_bytes())));
+        self.cache = Some(Arc::new(cache.share(self.meta.file, self.heap_bytes()).of_data(self.meta.data_bytes)));
         self.count_directory();
         self
     }
@@ -230,7 +230,7 @@ impl Sstable {
     /// False only if the table does not hold the key, or if a merge has used up that part of it.
     #[inline]
     pub fn may_contain(&self, key: &DecoratedKey) -> bool {
-        self.meta.first <= key.token && self.passes_filter(key, false) != Some(false)
+        self.meta.tokens().contains(key.token) && self.passes_filter(key, false) != Some(false)
     }
 
     /// As `may_contain`, but waits for the device if the filter's pages are not in memory.
@@ -245,9 +245,10 @@ impl Sstable {
 
     /// None if the answer would have to wait for the device.
     fn passes_filter(&self, key: &DecoratedKey, may_wait: bool) -> Option<bool> {
-        let Statistics { first, last, .. } = &*self.statistics;
+        // The statistics are seldom in the processor's cache, and only a token at an end needs their keys.
+        let is_within = self.meta.first < key.token && key.token < self.meta.last;
         match (&self.filter, &self.paged_filter, &self.cache) {
-            _ if key < first || last < key => Some(false),
+            _ if !is_within && (*key < self.statistics.first || self.statistics.last < *key) => Some(false),
             (Some(filter), ..) => Some(filter.may_contain(key.token, key.key.as_bytes())),
             (None, Some(paged), Some(share)) => paged.may_contain(key, share, may_wait).ok(),
             (None, ..) => Some(true),
@@ -297,11 +298,17 @@ impl Sstable {
         if key.token < self.meta.first || !self.passes_filter(key, may_wait).ok_or(SstableError::WouldWait)? {
             return Ok(None);
         }
+        let is_cached_alone = terms.slices.is_none() && !self.decodes_few(limit) && self.caches_partitions(terms);
+        // One row beyond the limit shows `SlicePage::trim` that the slice goes on.
+        let rows_max = if limit.is_reverse { usize::MAX } else { limit.rows.saturating_add(1) };
+        if is_cached_alone && let Some(page) = self.page_of_cached(key, slice, rows_max) {
+            return Ok(Some(page));
+        }
         let (token, key_bytes) = (key.token, key.key.as_bytes());
         let mut position = Vec::with_capacity(key_bytes.len() + 10);
         put_partition(&mut position, token, key_bytes);
         let mut walk = Walk::seek(self, &position, may_wait)?;
-        let sought = Sought { key, slice, terms };
+        let sought = Sought { key, slice, terms, is_cached_alone };
         let mut block = walk.block_for(sought)?;
         let segment = Block::parse(&block).and_then(|block| block.find(token, key_bytes));
         let Some(segment) = segment.map_err(|why| walk.damaged(why))? else { return Ok(None) };
@@ -317,8 +324,6 @@ impl Sstable {
         // The next block may have more of the slice.
         let reaches_on = |walk: &Walk| walk.below().is_none_or(|below| below < end.as_slice());
         let mut rows = RowsBuilder::default();
-        // One row beyond the limit shows `SlicePage::trim` that the slice goes on.
-        let rows_max = if limit.is_reverse { usize::MAX } else { limit.rows.saturating_add(1) };
         let mut rest = take_rows(&block, &segment, slice, rows_max, &mut rows).map_err(|why| walk.damaged(why))?;
         if rest == Rest::InNextBlock && slice.from != Bound::Unbounded {
             let mut start = Vec::new();
@@ -354,13 +359,18 @@ impl Sstable {
             rest = take_continued(&block, key, slice, rows_max, &mut partition.ranges, &mut rows)
                 .map_err(|why| walk.damaged(why))?;
         }
-        if let (Rest::InThisBlock, Some(last)) = (rest, rows.last_key()) {
-            covers.to = Bound::Included(ClusteringKey::copy_from(last));
-        }
-        partition.rows = rows.finish().ok_or_else(|| walk.damaged(DamageKind::Order))?;
-        partition.ranges = partition.ranges.clip(&covers);
-        Ok(Some(SlicePage { partition, covers }))
+        page_of(partition, rows, rest, covers).map(Some).ok_or_else(|| walk.damaged(DamageKind::Order))
     }
+}
+
+/// The page of a partition's header and of the rows that were taken. None if those are out of order.
+pub(super) fn page_of(mut partition: Partition, rows: RowsBuilder, rest: Rest, mut covers: Slice) -> Option<SlicePage> {
+    if let (Rest::InThisBlock, Some(last)) = (rest, rows.last_key()) {
+        covers.to = Bound::Included(ClusteringKey::copy_from(last));
+    }
+    partition.rows = rows.finish()?;
+    partition.ranges = partition.ranges.clip(&covers);
+    Some(SlicePage { partition, covers })
 }
 
 /// The size of a page so far.
@@ -543,22 +553,22 @@ impl Sstable {
         may_wait: bool,
         terms: &BlockTerms,
     ) -> Result<Bytes, SstableError> {
-        self.cached_block(extent).map_or_else(|| self.uncached_block(extent, tokens, may_wait, terms), Ok)
+        self.cached_block(extent).map_or_else(|| self.uncached_block(extent, tokens, may_wait, (terms, None)), Ok)
     }
 
     /// Unless it `may_wait`, fails with `WouldWait` if the block has to be read from the device.
-    /// A large block is refused in the same way, because it would hold up a request thread.
+    /// A large block is refused in the same way, because it would hold up a request thread. `only` is as in `cache_for`.
     pub(super) fn uncached_block(
         &self,
         extent: Extent,
         tokens: TokenSpan,
         may_wait: bool,
-        terms: &BlockTerms,
+        (terms, only): (&BlockTerms, Option<&DecoratedKey>),
     ) -> Result<Bytes, SstableError> {
         if extent.bytes <= super::limits::LARGE_BLOCK_BYTES as u64 {
-            let stored = self.data.stored(extent, tokens, may_wait)?;
+            let stored = self.stored_block(extent, tokens, may_wait, terms)?;
             if !unpacks_large(&stored) {
-                return self.data.unpack(extent, tokens, stored).inspect(|block| self.cache_block(extent, block));
+                return self.data.unpack(extent, tokens, stored).inspect(|block| self.cache_for(only, extent, block));
             }
         }
         if !may_wait {

@@ -32,7 +32,7 @@ impl Sstable {
         limit: SliceLimit,
         mut partition: Partition,
     ) -> Result<SlicePage, SstableError> {
-        let (Sought { key, slice, terms }, is_reverse) = (sought, limit.is_reverse);
+        let (Sought { key, slice, terms, .. }, is_reverse) = (sought, limit.is_reverse);
         let (first_ranges, mut parts) = (mem::take(&mut partition.ranges), PageParts::new(limit));
         let (mut rest, mut covers, mut bound) = (Some(slice.clone()), slice.clone(), Vec::new());
         while let Some(unread) = rest.filter(|rest| !rest.is_void()) {

@@ -2,6 +2,7 @@
 
 mod damage;
 mod dense;
+mod fetch;
 mod golden;
 mod narrow;
 mod one_file;

@@ -17,11 +17,11 @@ fn key() -> impl Strategy<Value = DecoratedKey> {
     (token, key).prop_map(|(token, key)| DecoratedKey::new(Token(token), PartitionKey(key.into())))
 }
 
-fn model() -> impl Strategy<Value = Model> {
+pub(super) fn model() -> impl Strategy<Value = Model> {
     btree_map(key(), partition().prop_filter("not bottom", |partition| !partition.is_empty()), 1..12)
 }
 
-fn write_options() -> impl Strategy<Value = WriteOptions> {
+pub(super) fn write_options() -> impl Strategy<Value = WriteOptions> {
     let block_bytes = select(vec![64, 200, 1000, BLOCK_BYTES_DEFAULT]);
     (block_bytes, select(vec![Compression::None, Compression::Lz4, Compression::Zstd]))
         .prop_map(|(block_bytes, compression)| options(block_bytes, compression))
