@@ -314,7 +314,7 @@ impl<C: Cluster> Applying<'_, C> {
             stored.extend(try_join_all(some.iter().map(read)).await?);
         }
         // Owners may have sealed a round of which this node knows only the opening.
-        // Those owners refuse the delta if the node has missed the opening too.
+        // An owner that has sealed a round refuses the delta if this node has missed that round's opening too.
         let seal = Known::now(self.cluster, self.target).seal;
         let is_sealed = seal.opened.is_some_and(|horizon| first <= horizon.date);
         // A removed element is purged by its epoch alone. A counter keeps its dead dots until the horizon's date passes its total.

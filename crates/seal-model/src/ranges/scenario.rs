@@ -8,11 +8,11 @@ pub enum Rule {
     StampAboveOpened,
     /// The fence waits until the coordinators within reach know `opened`.
     AwaitOpened,
-    /// It then waits for the requests that began before.
+    /// The fence waits for the requests that a coordinator began before it knew `opened`.
     DrainRequests,
     /// An owner settles only once it knows the fence.
     AwaitFenced,
-    /// It then waits until the writes that it took before are stored.
+    /// An owner settles only once the writes that it took before the fence are stored.
     Settle,
     /// Each pair of owners is compared. Without this, one pair may be missing.
     CompareAllPairs,

@@ -20,7 +20,7 @@ impl Sstable {
         terms.is_counted && self.cache.as_ref().is_some_and(|share| share.cache.is_far_exceeded())
     }
 
-    /// None if the cache lacks the partition. Damage is left to the read of the stored block, which can name its place.
+    /// The page of a cached partition. Damage gives None as a miss does, so that the read of the stored block names its place.
     pub(super) fn page_of_cached(&self, key: &DecoratedKey, slice: &Slice, rows_max: usize) -> Option<SlicePage> {
         let block = self.cache.as_ref()?.cache.partition(self.meta.file, key.token)?;
         let segment = Block::parse(&block).and_then(|block| block.find(key.token, key.key.as_bytes())).ok()??;
